@@ -314,8 +314,8 @@ async fn share_check_frees_values_of_deleted_files_and_names_lost_ones() {
     std::fs::remove_file(cluster.directory().join("shares/share/gone")).unwrap();
     let check = async |more| operator(&cluster, 0, &format!("share check share{more}")).await;
     check(" --repair").await;
-    has(&check("").await, "deleted files: 1 (see --repair)");
-    has(&check(" --repair").await, "deleted files: 1 (freed)");
+    has(&check("").await, "deleted files: 2 (see --repair)");
+    has(&check(" --repair").await, "deleted files: 2 (freed)");
     let found: serde_json::Value = serde_json::from_str(&check(" --json").await).unwrap();
     assert_eq!(
         (&found["owners"], &found["deleted"]),

@@ -130,6 +130,8 @@ pub trait Store: Send + Sync + 'static {
     /// result lives, nothing that takes rights to the file and is applied meanwhile is answered. It
     /// must not be kept while something is proposed.
     fn begin_io(&self, file: FileKey, open: OpenId) -> IoGuard;
+    /// Returns when the accesses to these volumes that are announced now have ended.
+    fn drained_on(&self, volumes: std::collections::BTreeSet<u64>) -> BoxFuture<'_, ()>;
     /// The file of an open that was to delete it, and that this node alone knows of, is gone: its
     /// CLOSE deletes nothing. False: the records have it, and decide.
     fn note_removed(&self, open: OpenId) -> bool {

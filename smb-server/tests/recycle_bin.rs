@@ -182,6 +182,7 @@ async fn a_file_below_a_linked_folder_is_kept_under_its_real_path() {
     let directory = tempfile::tempdir().unwrap();
     let at = |path| directory.path().join(path);
     let rig = share(directory.path(), &["a/b/one", "a/b/two", "a/b/stays"]);
+    rig.set_option("plain", ShareOption::FollowFolderLinks);
     symlink("a/b", at("folder")).unwrap();
     symlink("a/b/stays", at("link")).unwrap();
     delete(&rig, &[r"folder\one", r"folder\two", "link"]).await;
@@ -436,21 +437,53 @@ fn denied(op: Op) -> Fault {
 }
 
 #[tokio::test]
-async fn a_failed_move_keeps_the_file_unless_the_disk_is_full() {
+async fn a_failed_move_keeps_the_file() {
     let directory = tempfile::tempdir().unwrap();
     let (rig, backend) = faulty(directory.path(), &["a"]);
     let mut alice = Machine::new(&rig, 1, "plain").await;
-    for (fault, status, stays) in [
-        (denied(Op::Rename), NtStatus::CANNOT_DELETE, true),
-        (Fault::no_space(Op::Rename), NtStatus::SUCCESS, false),
-    ] {
+    for fault in [denied(Op::Rename), Fault::no_space(Op::Rename)] {
         let file_id = alice.open(&deleting_on_close("a")).await;
         backend.inject(fault.times(u32::MAX));
         let (header, _) = alice.ask(smb_proto::Command::Close, close(file_id)).await;
+        assert_eq!(header.status(), NtStatus::CANNOT_DELETE);
+        assert!(directory.path().join("a").exists());
         backend.heal();
-        assert_eq!(header.status(), status);
-        assert_eq!(directory.path().join("a").exists(), stays);
     }
+}
+
+#[tokio::test]
+async fn a_full_disk_refuses_the_request_for_a_deletion() {
+    if lab::isolated(Namespaces::Mounts, "").is_none() {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
+    let mount = format!("mount -t tmpfs -o nr_inodes=200 none {}", root.display());
+    run(&mount, root);
+    let rig = share(root, &["first", "d/a", "d/b"]);
+    delete(&rig, &["first"]).await;
+    run(
+        "n=0; while touch fill$n 2>/dev/null; do n=$((n+1)); done",
+        root,
+    );
+    let mut alice = Machine::new(&rig, 2, "plain").await;
+    let full = Err(NtStatus::DISK_FULL);
+    let on_close = alice.create(&deleting_on_close(r"d\a")).await;
+    assert_eq!(on_close.map(drop), full);
+    for flags in [DELETE, POSIX_DELETE] {
+        assert_eq!(mark(&mut alice, r"d\a", flags).await, full);
+    }
+    let replaced = rename(&mut alice, r"d\b", r"d\a", RenameFlags::NONE).await;
+    assert_eq!(replaced, full);
+    assert!(root.join("d/a").exists() && root.join("d/b").exists());
+
+    // A deletion in the bin frees space.
+    let in_bin = files_in(&root.join(".recycle")).remove(0);
+    let in_bin = in_bin.strip_prefix(root).unwrap().to_str().unwrap();
+    let in_bin = in_bin.replace('/', "\\");
+    mark(&mut alice, &in_bin, DELETE).await.unwrap();
+    assert_eq!(kept(&root.join(".recycle")), [""; 0]);
+    run(&format!("umount --lazy {}", root.display()), root);
 }
 
 #[tokio::test]

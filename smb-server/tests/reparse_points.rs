@@ -160,7 +160,10 @@ async fn a_symbolic_link_stops_an_open_with_the_rest_of_its_path() {
 #[tokio::test]
 async fn a_junction_is_followed_within_its_share() {
     let dir = tempfile::tempdir().unwrap();
-    let m = &mut administrator(dir.path()).await;
+    let rig = on_disk(dir.path());
+    rig.add_alice_to("Administrators");
+    rig.set_option("plain", persistence_model::ShareOption::FollowFolderLinks);
+    let m = &mut Machine::new(&rig, 1, "plain").await;
     let (real, point) = (
         m.open(&itself(folder(plain("real")))).await,
         m.open(&itself(folder(plain("j")))).await,

@@ -2,7 +2,7 @@
 //! judge the file behind them.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use persistence_model::ShareOption;
 use smb_proto::{
@@ -68,10 +68,6 @@ impl Share {
         let mut shell = std::process::Command::new("sh");
         let status = shell.args(["-ec", script]).current_dir(&self.directory);
         assert!(status.status().unwrap().success(), "{script}");
-    }
-
-    fn at(&self, path: &str) -> PathBuf {
-        self.directory.path().join(path)
     }
 
     async fn windows(&self) -> Machine {
@@ -254,6 +250,9 @@ async fn no_link_leaves_a_home_folder() {
         );
         let mut client = share.windows().await;
         assert_eq!(names(&mut client, "").await, ["d", "f", "in"]);
+        assert_eq!(names(&mut client, "d").await, ["g"]);
+        assert_eq!(names(&mut client, "in").await, [""; 0]);
+        share.rig.set_option("data", ShareOption::FollowFolderLinks);
         assert_eq!(names(&mut client, "in").await, ["g"]);
         for name in [
             "l",
@@ -282,18 +281,33 @@ async fn no_link_leaves_a_home_folder() {
 }
 
 #[tokio::test]
-async fn a_folder_with_only_a_link_out_of_the_home_folder_is_empty() {
-    let script = "mkdir -p bob alice/d; touch bob/f; ln -s ../../bob alice/d/l";
-    let share = Share::new(script, [ShareOption::HomeFolders]);
-    let request = for_access("d", AccessMask::DELETE);
-    delete(&mut share.windows().await, &request).await.unwrap();
-    assert!(!share.at("alice/d").exists() && share.at("bob/f").exists());
+async fn a_folder_with_an_entry_that_is_not_listed_is_not_deleted() {
+    let veto = ShareOption::VetoFiles(vec![".DS_Store".to_owned(), "._*".to_owned()]);
+    for entries in [
+        "ln -s ../../bob l",
+        "mkfifo pipe",
+        "mkfifo pipe; touch .DS_Store",
+        "ln -s none ._link; touch .DS_Store",
+    ] {
+        let script = format!("mkdir -p bob alice/d; cd alice/d; {entries}; ls -A >../../before");
+        let share = Share::new(&script, [ShareOption::HomeFolders, veto.clone()]);
+        let (mut client, mut request) =
+            (share.windows().await, for_access("d", AccessMask::DELETE));
+        assert_eq!(names(&mut client, "d").await, [""; 0]);
+        let refused = delete(&mut client, &request).await;
+        assert_eq!(refused, Err(NtStatus::DIRECTORY_NOT_EMPTY), "{entries}");
+        request.create_options |= CreateOptions::DELETE_ON_CLOSE;
+        let file_id = client.open(&request).await;
+        client.close(file_id).await;
+        share.sh("ls -A alice/d | cmp before");
+    }
 }
 
 #[tokio::test]
 async fn a_veto_judges_the_name_behind_a_link() {
     let script = "mkdir secret; touch secret/f f; ln -s secret d; ln -s secret/f g; ln -s f h";
-    let share = Share::new(script, [ShareOption::VetoFiles(vec!["secret".to_owned()])]);
+    let veto = ShareOption::VetoFiles(vec!["secret".to_owned()]);
+    let share = Share::new(script, [veto, ShareOption::FollowFolderLinks]);
     let mut client = share.windows().await;
     assert_eq!(names(&mut client, "").await, ["f", "h"]);
     for (name, status) in [
@@ -315,7 +329,7 @@ async fn a_veto_judges_the_name_behind_a_link() {
 async fn a_windows_client_uses_the_target_and_renames_or_deletes_the_link() {
     let share = Share::new(
         "mkdir d; echo x >d/f; ln -s d/f file; ln -s d in; ln -s no broken",
-        [],
+        [ShareOption::FollowFolderLinks],
     );
     let mut client = share.windows().await;
     for name in ["file", "FILE", r"in\f", r"IN\F"] {
@@ -374,6 +388,68 @@ async fn a_windows_client_removes_a_tree_and_nothing_behind_its_links() {
     share.sh("test ! -e tree; test -f data/f; test -f data/sub/g");
 }
 
+/// As smbclient's `deltree`, which enters whatever is listed as a directory.
+async fn remove_tree_blindly(client: &mut Machine, directory: &str) {
+    let file_id = client.open(&folder(existing(directory))).await;
+    let entries = client.list(file_id).await;
+    client.close(file_id).await;
+    for entry in entries {
+        let path = format!(r"{directory}\{}", entry.file_name);
+        if entry.file_attributes.contains(FileAttributes::DIRECTORY) {
+            Box::pin(remove_tree_blindly(client, &path)).await;
+        } else {
+            let request = for_access(&path, AccessMask::DELETE);
+            delete(client, &request).await.unwrap();
+        }
+    }
+    let mut request = for_access(directory, AccessMask::DELETE);
+    request.create_options |= CreateOptions::DIRECTORY_FILE;
+    delete(client, &request).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_that_knows_no_links_removes_a_tree_and_nothing_behind_them() {
+    let share = Share::new(
+        "mkdir -p data/sub tree/d tree/junction; touch data/f data/sub/g tree/d/own
+         ln -s ../data tree/in; ln -s ../../data/f tree/d/file; ln -s ../also tree/second
+         ln -s data/sub also",
+        [],
+    );
+    share.rig.add_alice_to("Administrators");
+    let mut client = share.windows().await;
+    let point = unfollowed(r"tree\junction", AccessMask::WRITE_ATTRIBUTES);
+    let point = client.open(&point).await;
+    let buffer = body(|out| ReparseData::junction(r"C:\data\data").encode(out));
+    let set = client.fsctl(point, code::SET_REPARSE_POINT, &buffer).await;
+    set.unwrap();
+    client.close(point).await;
+
+    let own = for_access(r"tree\d\own", AccessMask::DELETE);
+    for link in ["in", "IN", "junction"] {
+        for name in ["f", "new", r"sub\g"] {
+            let below = format!(r"tree\{link}\{name}");
+            let refused = client.create(&plain(&below)).await;
+            assert_eq!(refused, Err(NtStatus::ACCESS_DENIED), "{below}");
+            for class in [RENAME, LINK] {
+                let refused = give_name(&mut client, class, &own, &below).await;
+                assert_eq!(refused, Err(NtStatus::ACCESS_DENIED), "{below}");
+            }
+        }
+    }
+    remove_tree_blindly(&mut client, "tree").await;
+    share.sh("test ! -e tree; test -f data/f; test -f data/sub/g; test ! -e data/new");
+}
+
+#[tokio::test]
+async fn the_handle_of_a_link_that_is_not_followed_is_reclaimed() {
+    let share = with_junction();
+    let (mut client, request) = (share.windows().await, folder(existing("in")));
+    let first = client.open(&persistent(request.clone(), 1)).await;
+    let mut client = share.lose(client).await;
+    let link = client.open(&reclaiming(request, 1, first)).await;
+    assert!(client.list(link).await.is_empty());
+}
+
 /// The attributes and the tag in FileAttributeTagInformation (MS-FSCC 2.4.6).
 async fn attributes_and_tag(client: &mut Machine, file_id: FileId) -> [u32; 2] {
     let request = QueryInfoRequest::new(InfoType::File, 35, 8, file_id);
@@ -385,7 +461,7 @@ async fn attributes_and_tag(client: &mut Machine, file_id: FileId) -> [u32; 2] {
 async fn a_link_to_a_directory_is_a_junction_for_windows() {
     let share = Share::new(
         "mkdir -p a/d; touch a/d/f; ln -s a/d in; ln -s a/d/f file",
-        [],
+        [ShareOption::FollowFolderLinks],
     );
     let mut client = share.windows().await;
     let listed = [("a", 0), ("file", 0), ("in", TAG_MOUNT_POINT)];
@@ -510,7 +586,7 @@ async fn a_watcher_of_a_junction_gets_no_changes_of_its_target() {
     let mut client = share.windows().await;
     let link = client.open(&unfollowed("in", AccessMask::READ_DATA)).await;
     let id = watch(&mut client, link).await;
-    client.open(&plain(r"in\new")).await;
+    client.open(&plain(r"d\new")).await;
     client.close(link).await;
     let status = client.answer(id).await.1.0.status();
     assert_eq!(status, NtStatus::NOTIFY_CLEANUP);
@@ -534,7 +610,10 @@ async fn watch(client: &mut Machine, file_id: FileId) -> u64 {
 
 #[tokio::test]
 async fn a_watcher_gets_changes_whichever_link_leads_to_its_folder() {
-    let share = Share::new("mkdir -p a/d; ln -s a/d link; ln -s a above", []);
+    let share = Share::new(
+        "mkdir -p a/d; ln -s a/d link; ln -s a above",
+        [ShareOption::FollowFolderLinks],
+    );
     let mut client = share.windows().await;
     let paths = [r"a\d", "link", r"above\d"];
     let accesses = [AccessMask::READ_DATA, AccessMask::MAXIMUM_ALLOWED];
@@ -584,7 +663,7 @@ fn reclaiming(mut request: CreateRequest, number: u8, file_id: FileId) -> Create
 async fn handles_through_links_and_of_links_are_reclaimed() {
     let share = Share::new(
         "mkdir d; touch d/f d/g d/h; ln -s d in; ln -s g d/lg; ln -s h d/lh",
-        [],
+        [ShareOption::FollowFolderLinks],
     );
     let mut client = share.linux().await;
     let of_name = CreateRequest {

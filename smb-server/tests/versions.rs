@@ -36,6 +36,7 @@ fn job(order: &SnapshotOrder) -> SnapshotJob {
         previous: None,
         quiet_after: Duration::MAX,
         writable: false,
+        writers: order.writers.clone(),
     }
 }
 
@@ -410,6 +411,7 @@ async fn no_link_leaves_a_home_folder_in_a_previous_version() {
     let (rig, _) = start(directory.path()).await;
     let (time_s, _) = snapshot(&rig, Duration::ZERO).await;
     rig.set_option("data", persistence_model::ShareOption::HomeFolders);
+    rig.set_option("data", persistence_model::ShareOption::FollowFolderLinks);
     let mut client = Machine::new(&rig, 2, "data").await;
     let then = |name: &str| CreateRequest {
         desired_access: AccessMask::READ_DATA,

@@ -93,14 +93,16 @@ check_trees() {
   echo "trees      tar x, git clone, fsck and rm -r of $files files"
 }
 
-# A Unix link to a folder is a junction, and an ordinary mount uses the folder through it.
+# A Unix link to a folder is a junction, and an ordinary mount can use the folder through it.
 check_junctions() {
+  at 1 share set files follow-folder-links=on >/dev/null
   mkdir -m 777 "$work"/files/{folder,above} && echo kept >"$work/files/folder/file" && ln -s ../folder "$work/files/above/link"
   guest "$MOUNT //10.96.1.11/files /run/mnt && cd /run/mnt/above && ls -lR >/dev/null && test -d link &&
     echo new >link/new && mv link/new link/other && cat link/file link/other && ls -1 link && rm link/other"
   [ "$said" = $'kept\nnew\nfile\nother' ]
   guest "cd / && umount -R /run/mnt"
   rm -r "$work"/files/{folder,above}
+  at 1 share set files follow-folder-links=off >/dev/null
   echo "junctions  a folder is listed, read and written through a link"
 }
 

@@ -114,6 +114,14 @@ fn thick_provisioning_needs_level_7() {
 }
 
 #[test]
+fn following_folder_links_needs_level_9() {
+    let command = Command::ShareOptionSet(ShareId(1), ShareOption::FollowFolderLinks, true);
+    assert_eq!(command.format(), 9);
+    let line = hex::encode(codec::encode_command(&command)) + "\n";
+    assert_eq!(compare("folder-links.hex", &line), line);
+}
+
+#[test]
 fn the_choice_about_pipes_over_quic_needs_level_seven() {
     let (mut w, mut lines) = (World::new(), String::new());
     assert_eq!(w.state.quic_pipes(), None);

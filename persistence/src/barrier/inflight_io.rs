@@ -230,6 +230,19 @@ impl InflightIo {
         }
     }
 
+    /// Waits for the accesses to these volumes that are in progress now.
+    pub(crate) async fn drained_on(&self, volumes: &BTreeSet<u64>) {
+        self.closers.fetch_add(1, Ordering::SeqCst);
+        let _closer = Closer(self);
+        let before = self.shards.each_ref().map(|shard| shard.lock().tickets);
+        let goes_on = |(shard, before): (&Mutex<Shard>, &u64)| {
+            let is_meant = |it: &Access| it.ticket < *before && volumes.contains(&it.file.volume);
+            shard.lock().inflight.iter().any(is_meant)
+        };
+        self.until(|| !self.shards.iter().zip(&before).any(goes_on))
+            .await;
+    }
+
     /// Waits until what the answer to the entry `index` waits for is done, be it to this node's
     /// client or to another node. The entry must have been applied. An entry that gives no client
     /// anything is answered at once, even if it took an open from an access: the client that is

@@ -12,6 +12,7 @@
 //!                LocalNode                      replica/    the records and the replication
 //! ```
 
+mod accesses;
 mod fencing;
 mod holders;
 mod members;
@@ -24,8 +25,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use persistence_model::{
-    Command, Event, FileKey, Incarnation, LogTime, NodeAddresses, NodeId, Open, OpenId, Outcome,
-    State,
+    Command, Event, Incarnation, LogTime, NodeAddresses, NodeId, Open, OpenId, Outcome, State,
 };
 use raftstore::{Leader, RaftStore, Status, Traffic};
 use serde::Serialize;
@@ -33,7 +33,6 @@ use smb_types::durations::DurationCounts;
 use tokio::sync::watch;
 
 use crate::barrier::delegations;
-use crate::barrier::inflight_io::IoGuard;
 use crate::barrier::propose::Proposer;
 use crate::cluster::admission::Admissions;
 use crate::cluster::certificates::Certificates;
@@ -332,14 +331,6 @@ impl Store {
     /// It may look at the state.
     pub fn observe(&self, observer: impl Fn(&Event) + Send + Sync + 'static) {
         self.parts.node.replica.observe(Box::new(observer));
-    }
-
-    /// Announces an access to a file through an open, before the records are asked whether it may
-    /// be. Until the result is dropped, no command is answered anywhere that takes rights to the
-    /// file and was applied here in between. It must not be kept while something is proposed: that
-    /// would wait for itself.
-    pub fn begin_io(&self, file: FileKey, open: OpenId) -> IoGuard {
-        self.parts.node.replica.inflight.announce(file, open)
     }
 
     /// Has the port of a node probed now: a client came here with a handle that it owns. Its death

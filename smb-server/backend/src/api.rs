@@ -353,6 +353,12 @@ pub trait BackendFile: Send + Sync + Debug + Any {
     /// own.
     fn names(&self) -> Result<Vec<String>>;
 
+    /// Counts the entries that keep a directory from being removed, also those that
+    /// [`Self::names`] leaves out.
+    fn count_entries(&self) -> Result<usize> {
+        Ok(self.names()?.len())
+    }
+
     /// Looks at one entry of a directory by its exact name; None when it is gone or leads out of
     /// the share.
     fn entry(&self, name: &str) -> Result<Option<DirEntry>>;

@@ -60,11 +60,12 @@ pub use posix::{AclPass, AclSample, AclSupport, AclTally, UserAcls, convert_acls
 pub use posix::{
     CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LargeValues, MountPoints,
     NameChange, NamePeers, Observed, Observer, OutsideChange, OutsideKind, ProgramRunner,
-    RemovedShares, RootId, RootStatus, Sight, SnapshotJob, SnapshotMade, SnapshotProgress,
-    SnapshotTool, change_for_check, check_large_values, ensure_marker, forget_unmounted,
-    has_retired_values, inspect_root, is_out_of_space, is_same_directory, is_same_volume,
-    look_for_check, probe_storage_at, recent_name_changes, replace_marker, reserved_name_above,
-    run_programs_with, set_share_roots, volume_of_marker, wait_for_mount_of, waits_for_program,
+    RemovedShares, RootId, RootStatus, ShareWriters, Sight, SnapshotJob, SnapshotMade,
+    SnapshotProgress, SnapshotTool, change_for_check, check_large_values, ensure_marker,
+    forget_unmounted, free_released_values, has_released_values, has_retired_values, inspect_root,
+    is_out_of_space, is_same_directory, is_same_volume, look_for_check, probe_storage_at,
+    recent_name_changes, replace_marker, reserved_name_above, run_programs_with, set_share_roots,
+    volume_of_marker, wait_for_mount_of, waits_for_program,
 };
 pub use posix::{
     CephDaemon, CephLayout, CephPool, CephSpace, ceph_snapshot_directory, set_managed_layout,

@@ -317,6 +317,7 @@ fn a_btrfs_snapshot_holds_what_its_share_deleted() {
             name: "first".to_owned(),
             previous: None,
             quiet_after: Duration::ZERO,
+            writers: None,
             writable: false,
         };
         assert_eq!(job.tool, SnapshotTool::Btrfs);
@@ -348,6 +349,7 @@ fn a_snapshot_names_the_subvolumes_and_mounts_that_it_leaves_out() {
             name: name.to_owned(),
             previous: None,
             quiet_after: Duration::ZERO,
+            writers: None,
             writable: false,
         };
         let flaws = |name| {

@@ -93,6 +93,7 @@ fn layer() -> (tempfile::TempDir, std::sync::Arc<dyn Backend>) {
         name: "s".to_owned(),
         previous: None,
         quiet_after: std::time::Duration::ZERO,
+        writers: None,
         writable: true,
     };
     let progress = smb_backend::SnapshotProgress::default();

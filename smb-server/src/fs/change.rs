@@ -244,8 +244,9 @@ impl<'a> Change<'a> {
         limits.fold(STEP_BYTES, u64::min)
     }
 
-    /// Begins a step: waits for the rate limit, and for other clients to give up their caches.
-    /// Propose nothing until the step's call to the backend has returned.
+    /// Begins a step: waits for the rate limit, for the last pass of a snapshot, and for other
+    /// clients to give up their caches. Propose nothing until the step's call to the backend has
+    /// returned.
     ///
     /// # Errors
     /// ACCESS_DENIED, FILE_LOCK_CONFLICT, FILE_CLOSED, CANCELLED, FILE_NOT_AVAILABLE.
@@ -273,6 +274,11 @@ impl<'a> Change<'a> {
         }
         if step.bytes > 0 && self.shares().any(|share| share.live.is_observed()) {
             Box::pin(self.wait_for_bytes(caller, step.bytes)).await?;
+        }
+        // A change of names has waited before it took its names.
+        if !matches!(duties.effect, Effect::None | Effect::Name) {
+            let share = self.open.tree.share.share_id;
+            caller.server().snapshots.holds.pass(share).await;
         }
         if let Some(kind) = duties.breaks {
             let range = step.range.filter(|_| duties.locks == Locks::Respected);

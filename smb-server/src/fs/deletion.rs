@@ -186,6 +186,7 @@ async fn remove_and_tell(
     if !streams_are_removed(server, delete.file).await {
         return Removal::Failed;
     }
+    server.snapshots.holds.pass(delete.share).await;
     let io = server.share_io(&record);
     let mut hung = io.watch();
     let slot = tokio::select! {
@@ -225,7 +226,7 @@ async fn remove_and_tell(
             report(server, &share, delete, by);
             return Removal::Over;
         }
-        Err(NotRemoved::ByBin(error)) if !error.is_failure_of_storage() => return Removal::Refused,
+        Err(NotRemoved::ByBin(error)) if recycle::is_refusal(&error) => return Removal::Refused,
         Err(NotRemoved::ByBin(error) | NotRemoved::ByBackend(error)) => error,
     };
     after_failure(server, delete, &error)
@@ -388,7 +389,6 @@ fn remove(
     {
         return Ok(());
     }
-    // A link out of the home folder is not listed, and goes with its directory.
     let seen = with_lookup_rules(&share.features(), path.clone(), false);
     if let (None, Some(open)) = (stream, open_by_other_name(server, delete))
         && names.keep_for_open((&seen, backend_key(delete.file)), open.0, stability)?

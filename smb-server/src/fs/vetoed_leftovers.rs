@@ -41,20 +41,20 @@ pub(crate) fn find(
     // The deletion of a link to a directory leaves the directory as it is.
     if !(names.iter()).all(|name| veto.matches(name) && is_disposable(name))
         || backend.has_symlink(&super::recycle::real_path(backend, &opened.path)?)
+        || opened.file.count_entries()? != names.len()
     {
         return Ok(Vec::new());
     }
     let mut files = Vec::new();
     for name in &names {
-        let Some(entry) = opened.file.entry(name)? else {
+        let Some(entry) = opened.file.entry_no_follow(name, true)? else {
             continue;
         };
         let key = share.file_key(entry.metadata.key);
         let is_open = server.store.with_state(|state| state.has_record_of(key));
+        let is_file = !entry.metadata.is_directory() && !entry.metadata.is_symlink();
         match opened.path.join(name) {
-            Ok(path) if !entry.metadata.is_directory() && !is_open => {
-                files.push((path, entry.metadata.key))
-            }
+            Ok(path) if is_file && !is_open => files.push((path, entry.metadata.key)),
             _ => return Ok(Vec::new()),
         }
     }

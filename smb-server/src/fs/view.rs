@@ -1,9 +1,10 @@
 //! The files that a tree connect sees: its home folder as the root, no vetoed names, DFS links, and
 //! symbolic links (docs/design/files.md, Symbolic links).
 //!
-//! A POSIX open sees a symbolic link as a link. For other opens the server follows it, and every
-//! rule judges the file behind it. Paths that leave this module carry those lookup rules, and the
-//! backend enforces them in each call.
+//! A POSIX open sees a symbolic link as a link. For other opens the server follows a link to a
+//! file, and a link to a directory if the share asks for that. Every rule judges the file behind
+//! the link. Paths that leave this module carry those lookup rules, and the backend enforces them
+//! in each call.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use smb_backend::{BackendError, BackendFile, DirEntry, RelPath, name::eq_ignore_
 use smb_types::{CreateOptions, NtStatus};
 
 use crate::{
-    access::Asker,
+    access::{Asker, SYMLINK_ON_THE_WAY},
     blocking::blocking,
     error::Refusal,
     state::{
@@ -29,6 +30,31 @@ pub(crate) fn with_lookup_rules(features: &Features, path: RelPath, is_posix: bo
     path.confined(home_depth)
         .exact(is_posix)
         .no_follow(is_posix)
+}
+
+/// The refusal of a path through a link to a directory.
+pub(crate) const FOLDER_LINK: Refusal = Refusal::new(
+    NtStatus::ACCESS_DENIED,
+    "a link to a folder is on the way, and the share has follow-folder-links=off",
+);
+
+/// Tells whether paths lead through symbolic links and junctions to directories. Many clients take
+/// such a link for a directory, and delete the files in its target when they delete its parent.
+pub(crate) fn follows_folder_links(server: &Server, tree: &TreeConnect) -> bool {
+    // The option cannot be set during an upgrade, and clients move between old and new nodes.
+    tree.share.features().follows_folder_links
+        || !server.store.with_state(|state| state.is_upgrade_finished())
+}
+
+/// Refuses a path that has a symbolic link before its last name.
+///
+/// # Errors
+/// [`FOLDER_LINK`]; the client may not reach the path.
+pub(crate) fn check_no_link_above(asker: &Asker, path: &RelPath) -> Result<(), Refusal> {
+    match asker.reach_and_meet(&path.clone().no_follow(true)) {
+        Err(refusal) if refusal == SYMLINK_ON_THE_WAY => Err(FOLDER_LINK),
+        reached => reached.map(drop),
+    }
 }
 
 /// Refuses to rename or delete a directory that the configuration names: the root of a nested
@@ -306,12 +332,17 @@ impl<'a> TreeView<'a> {
             Ok(target) if self.hides(&target.path) => Ok(None),
             Ok(target) if asker.check_veto(&target.path).is_err() => Ok(None),
             Ok(target) => {
-                let target = target.metadata;
-                if self.lists_junctions && link.metadata.is_symlink() && target.is_directory() {
+                let mut target = target.metadata;
+                let is_to_folder = link.metadata.is_symlink() && target.is_directory();
+                if is_to_folder && self.lists_junctions {
                     show_as_junction(&mut link.metadata);
-                } else {
-                    link.metadata = target;
+                    return Ok(Some(link));
                 }
+                if is_to_folder && !self.features.follows_folder_links {
+                    // An open of the name gets the link.
+                    target.key = link.metadata.key;
+                }
+                link.metadata = target;
                 Ok(Some(link))
             }
             Err(error) if error.is_failure_of_storage() => Err(error),

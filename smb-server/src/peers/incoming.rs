@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use persistence_model::NodeId;
+use smb_types::NtStatus;
 
 use super::{Peers, Reply, Request, decode, encode};
-use crate::{notify::subscribers, state::Server};
+use crate::{notify::subscribers, snapshots::writers, state::Server};
 
 impl Server {
     /// Gives the server its way to the other nodes, so that a FLUSH covers their cached writes.
@@ -51,6 +52,18 @@ pub async fn answer(server: &Server, from: NodeId, message: &[u8]) -> Vec<u8> {
         Some(Request::Ping) => Some(Reply::Done),
         Some(Request::Eviction { volume }) => {
             crate::failed_writers::note_failure(server, from, Some(volume));
+            Some(Reply::Done)
+        }
+        Some(Request::Drain { share }) => Some(match writers::drain(server, share).await {
+            true => Reply::Done,
+            false => Reply::Failed(NtStatus::IO_TIMEOUT),
+        }),
+        Some(Request::Hold { share, id }) => {
+            writers::hold(server, share, id);
+            Some(Reply::Done)
+        }
+        Some(Request::Release { id }) => {
+            server.snapshots.holds.release(id);
             Some(Reply::Done)
         }
         None => None,

@@ -53,6 +53,12 @@ pub(crate) enum Request {
     Ping,
     /// The sender's mount of a volume is about to be evicted.
     Eviction { volume: u64 },
+    /// Waits for the receiver's accesses to a share that are in progress.
+    Drain { share: ShareId },
+    /// Makes new changes of a share wait, for the last pass of a snapshot.
+    Hold { share: ShareId, id: u64 },
+    /// Ends that hold.
+    Release { id: u64 },
 }
 
 /// As [`Request`].
@@ -98,6 +104,14 @@ mod tests {
     #[test]
     fn bytes_of_an_eviction_stay() {
         assert_eq!(encode(&Request::Eviction { volume: 5 }), [1, 7, 5]);
+    }
+
+    #[test]
+    fn bytes_of_a_hold_stay() {
+        let (share, id) = (ShareId(3), 7);
+        assert_eq!(encode(&Request::Drain { share }), [1, 8, 3]);
+        assert_eq!(encode(&Request::Hold { share, id }), [1, 9, 3, 7]);
+        assert_eq!(encode(&Request::Release { id }), [1, 10, 7]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::{
     MakerError, Means, SnapshotError, SnapshotOrder, caches, call_maker, change, now_s, token,
+    writers::Writers,
 };
 use crate::{Server, StoreExt as _, clock::random};
 
@@ -153,7 +154,9 @@ pub async fn begin(
         }
         time_s += 1;
     };
+    let writers = Arc::new(Writers::new(server, &means.peers, share));
     let order = server.store.with_state(|state| SnapshotOrder {
+        writers: Some(writers),
         previous: previous(state, share, method),
         writable: matches!(origin, SnapshotOrigin::Backup(set) if state.shadow_set(set).is_some_and(|set| set.is_writable)),
         ..SnapshotOrder::new(record, time_s, volume, method)

@@ -4,18 +4,20 @@
 //! Knows no kind of file system: the program brings a [`SnapshotMaker`].
 
 pub(crate) mod caches;
+mod holds;
 mod journals;
 mod make;
 mod records;
 mod token;
 mod upkeep;
+pub(crate) mod writers;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use persistence_model::{NodeId, Rejection, Share, ShareId, SnapshotContent, SnapshotMethod};
-use smb_backend::{BackendError, SnapshotProgress};
+use smb_backend::{BackendError, ShareWriters, SnapshotProgress};
 use tokio::sync::Notify;
 
 use crate::Peers;
@@ -44,6 +46,8 @@ pub struct SnapshotOrder {
     pub previous: Option<String>,
     /// A backup program is going to change it.
     pub writable: bool,
+    /// The clients that change the share meanwhile. None: the order makes no snapshot.
+    pub writers: Option<Arc<dyn ShareWriters>>,
 }
 
 impl SnapshotOrder {
@@ -59,6 +63,7 @@ impl SnapshotOrder {
             method,
             previous: None,
             writable: false,
+            writers: None,
         }
     }
 }
@@ -129,6 +134,7 @@ pub struct Snapshots {
     under_way: Mutex<BTreeMap<(ShareId, u64), Arc<SnapshotProgress>>>,
     /// This node has changed the records: something may be left to remove.
     changed: Notify,
+    pub(crate) holds: holds::Holds,
 }
 
 #[derive(Clone)]

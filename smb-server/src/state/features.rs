@@ -57,6 +57,7 @@ pub(crate) struct Features {
     pub(crate) veto: Patterns,
     /// The same patterns, for storage that folds names.
     pub(crate) loose_veto: LoosePatterns,
+    pub(crate) follows_folder_links: bool,
     pub(crate) recycle: Recycle,
     pub(crate) offline_caching: Option<OfflineCaching>,
     /// 0: no limit.
@@ -102,6 +103,7 @@ impl Features {
                 (self.veto, self.loose_veto) =
                     (Patterns::of(patterns), LoosePatterns::of(patterns));
             }
+            ShareOption::FollowFolderLinks => self.follows_folder_links = true,
             ShareOption::Recycle => self.recycle.is_on = true,
             ShareOption::RecycleDays(days) => self.recycle.days = *days,
             ShareOption::RecycleExclude(patterns) => self.recycle.exclude = Patterns::of(patterns),

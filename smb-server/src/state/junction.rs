@@ -19,7 +19,7 @@ pub(crate) fn watched_path(open: &Open) -> RelPath {
     target.unwrap_or_else(|| open.path.read().clone())
 }
 
-/// Tells whether a CREATE opens a symbolic link to a directory as a junction. Listings for macOS
+/// Tells whether a CREATE asks for a symbolic link to a directory as a junction. Listings for macOS
 /// have no field for a reparse tag, so it sees none.
 pub(crate) fn opens_junction(options: CreateOptions) -> bool {
     options.contains(CreateOptions::OPEN_REPARSE_POINT)

@@ -12,6 +12,7 @@ use tokio::sync::broadcast::{
     self,
     error::{RecvError, TryRecvError},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{BoxFuture, EventError, EventStream, IoGuard, Store, StoreError};
 
@@ -31,8 +32,11 @@ pub struct LocalStore {
     fenced: std::sync::atomic::AtomicBool,
     /// Set by tests: commands are carried out, and their outcome is never heard.
     mute: std::sync::atomic::AtomicBool,
-    in_flight: Arc<Mutex<Vec<(FileKey, OpenId)>>>,
+    in_flight: Arc<Accesses>,
 }
+
+/// Each access with the token that fires at its end.
+type Accesses = Mutex<Vec<(FileKey, OpenId, CancellationToken)>>;
 
 impl LocalStore {
     /// A cluster of one node, without shares and users.
@@ -114,7 +118,8 @@ impl LocalStore {
     /// The accesses that are under way (for tests).
     #[must_use]
     pub fn in_flight(&self) -> Vec<(FileKey, OpenId)> {
-        self.in_flight.lock().clone()
+        let all = self.in_flight.lock();
+        all.iter().map(|(file, open, _)| (*file, *open)).collect()
     }
 
     fn now(&self) -> LogTime {
@@ -124,18 +129,16 @@ impl LocalStore {
 
 /// Takes an access off the list when it is done.
 struct Landing {
-    of: (FileKey, OpenId),
-    among: Arc<Mutex<Vec<(FileKey, OpenId)>>>,
+    ended: CancellationToken,
+    among: Arc<Accesses>,
 }
 
 impl Drop for Landing {
     fn drop(&mut self) {
-        let mut among = self.among.lock();
-        let place = among
-            .iter()
-            .position(|access| *access == self.of)
-            .expect("it was put there");
-        among.swap_remove(place);
+        self.ended.cancel();
+        self.among
+            .lock()
+            .retain(|(.., ended)| !ended.is_cancelled());
     }
 }
 
@@ -193,10 +196,18 @@ impl Store for LocalStore {
     }
 
     fn begin_io(&self, file: FileKey, open: OpenId) -> IoGuard {
-        self.in_flight.lock().push((file, open));
-        IoGuard::new(Landing {
-            of: (file, open),
-            among: Arc::clone(&self.in_flight),
+        let ended = CancellationToken::new();
+        self.in_flight.lock().push((file, open, ended.clone()));
+        let among = Arc::clone(&self.in_flight);
+        IoGuard::new(Landing { ended, among })
+    }
+
+    fn drained_on(&self, volumes: std::collections::BTreeSet<u64>) -> BoxFuture<'_, ()> {
+        let earlier = self.in_flight.lock().clone();
+        Box::pin(async move {
+            for (.., ended) in earlier.iter().filter(|it| volumes.contains(&it.0.volume)) {
+                ended.cancelled().await;
+            }
         })
     }
 

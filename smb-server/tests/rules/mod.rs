@@ -212,6 +212,7 @@ const HIDDEN: [NtStatus; 4] = [
 async fn home_folder(op: FileOp, _: &Row) -> Verdict {
     let scene = Scene::new(&["alice\\d", "bob\\d"]).await;
     std::os::unix::fs::symlink("../bob/d", scene.path("alice\\link")).unwrap();
+    scene.rig.set_option(SHARE, ShareOption::FollowFolderLinks);
     scene.rig.set_option(SHARE, ShareOption::HomeFolders);
     let mut attempt = Attempt::new(op, scene.alice().await);
     for place in places(&attempt) {
@@ -227,6 +228,7 @@ async fn veto(op: FileOp, _: &Row) -> Verdict {
     std::os::unix::fs::symlink("private", scene.path("link")).unwrap();
     let vetoed = ShareOption::VetoFiles(vec!["private".to_owned()]);
     scene.rig.set_option(SHARE, vetoed);
+    scene.rig.set_option(SHARE, ShareOption::FollowFolderLinks);
     let mut attempt = Attempt::new(op, scene.alice().await);
     for place in places(&attempt) {
         for way in ["PRIVATE", "link"] {

@@ -79,6 +79,10 @@ impl Store for Records {
         self.store.begin_io(file, open)
     }
 
+    fn drained_on(&self, volumes: std::collections::BTreeSet<u64>) -> BoxFuture<'_, ()> {
+        self.store.drained_on(volumes)
+    }
+
     fn note_removed(&self, open: OpenId) -> bool {
         self.store.note_removed(open)
     }

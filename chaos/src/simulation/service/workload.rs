@@ -124,6 +124,7 @@ pub(super) fn share_options(workload: &Workload, state: &State) -> Vec<Command> 
     let mut options: Vec<_> = many.map(|option| (Feature::ShareOptions, option)).into();
     options.push((Feature::ShareOptions, ShareOption::ThickProvisioning));
     options.push((Feature::PosixOpens, ShareOption::Posix));
+    options.push((Feature::Symlinks, ShareOption::FollowFolderLinks));
     options.push((Feature::Guests, ShareOption::Guest));
     options.push((Feature::SharedUse, ShareOption::SharedUse));
     options.push((Feature::ForcedIdentity, ShareOption::ForceIdentity));

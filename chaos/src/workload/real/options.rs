@@ -40,6 +40,7 @@ fn of_features(features: &Features, is_ca: bool) -> Vec<(&'static str, String)> 
         ("posix", has(Feature::PosixOpens)),
         ("map", has(Feature::PosixOpens)),
         ("shared-use", has(Feature::SharedUse)),
+        ("follow-folder-links", has(Feature::Symlinks)),
         ("force-identity", has(Feature::ForcedIdentity)),
         ("recycle", many),
         ("apple", many),

@@ -247,6 +247,7 @@ const fn of_share_option(option: &ShareOption) -> u16 {
         | ShareOption::Compress => level::OPTIONS_AND_FENCES,
         ShareOption::ThickProvisioning => level::THICK_PROVISIONING,
         ShareOption::NoFailoverJournal => level::JOURNALS,
+        ShareOption::FollowFolderLinks => level::FOLDER_LINKS,
     }
 }
 

@@ -61,6 +61,8 @@ pub enum ShareOption {
     ThickProvisioning,
     /// After a failover, clients wait while CephFS recovers their files. From level 8.
     NoFailoverJournal,
+    /// The server follows symbolic links and junctions that lead to a directory. From level 9.
+    FollowFolderLinks,
 }
 
 /// A mode of Windows' offline files.

@@ -117,6 +117,8 @@ pub(crate) const LEAVING_CHILDREN: u16 = 8;
 
 /// Run-time state has records and commands of its own, and is no longer stored as options.
 pub(crate) const OWN_RECORDS: u16 = 9;
+/// Links to directories are followed only on shares that ask for it.
+pub(crate) const FOLDER_LINKS: u16 = 9;
 /// The records hold where the ACLs of each share are.
 pub(crate) const ACL_STORES: u16 = 9;
 /// The files that an unfenced node may still change are recorded and blocked.

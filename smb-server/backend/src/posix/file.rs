@@ -439,6 +439,10 @@ impl BackendFile for PosixFile {
         })
     }
 
+    fn count_entries(&self) -> Result<usize> {
+        self.node.count_entries()
+    }
+
     fn names(&self) -> Result<Vec<String>> {
         let mut names = self.list_names()?;
         names.retain(|name| !self.shared.is_reserved(name));

@@ -127,11 +127,14 @@ pub use coherence::{CoherenceCheck, Sight, change_for_check, look_for_check};
 
 pub use self::ceph_client::CephClient;
 pub use self::root_id::RootId;
-pub use self::snapshot::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
+pub use self::snapshot::{ShareWriters, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 pub use async_io::FuseLimits;
 pub use ceph::CephMount;
 pub use kernel_lease::KernelLease;
-pub use large::{LargeValues, RemovedShares, check_large_values, has_retired_values};
+pub use large::{
+    LargeValues, RemovedShares, check_large_values, free_released_values, has_released_values,
+    has_retired_values,
+};
 pub use lease::waits_for_program;
 pub use marker::{
     Marker, RootStatus, VolumeStatus, ensure_marker, inspect_root, inspect_volume,
@@ -553,7 +556,7 @@ impl Backend for Attempt<'_> {
                 path: path.as_str().to_owned(),
             });
         }
-        Ok(self.leftovers(&node, &path)?.is_some())
+        Ok(node.leftovers()?.is_some())
     }
 
     fn has_symlink(&self, path: &RelPath) -> bool {

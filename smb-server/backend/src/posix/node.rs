@@ -56,6 +56,7 @@ pub(super) struct Node {
     pub(super) home: Arc<Home>,
     /// Found at its first use.
     pub(super) mount: OnceLock<Arc<ShareMount>>,
+    pub(super) is_renewed: super::large::IsRenewed,
 }
 
 /// Common to all files below one root.

@@ -87,7 +87,7 @@ impl PosixBackend {
                 // One atomic step replaces the file under the spelling it has; the new spelling
                 // comes after.
                 self.rename_over((&old_parent, &old_name), (&new_parent, &spelled), to)?;
-                self.free_values(&new_parent, replaced);
+                self.release_values(replaced);
                 unspelled = Some(spelled).filter(|s| *s != new_name);
             }
             None if replace
@@ -150,7 +150,7 @@ impl PosixBackend {
                 let renamed = self.rename_over((&new_parent, &hidden), (&new_parent, &spelled), to);
                 let undo = |_: &_| _ = fs::unlinkat(&new_parent, &hidden, AtFlags::empty());
                 renamed.inspect_err(undo)?;
-                self.free_values(&new_parent, replaced);
+                self.release_values(replaced);
                 if spelled != new_name {
                     self.rename_to_free((&new_parent, &spelled), (&new_parent, &new_name), to)?;
                 }
@@ -273,31 +273,24 @@ impl PosixBackend {
         let unlink = || fs::unlinkat(parent, &*on_disk(parent, name), flags);
         let mut removed = unlink();
         if matches!(removed, Err(Errno::NOTEMPTY | Errno::EXIST)) {
-            self.remove_leftovers(node, path)?;
+            node.remove_leftovers()?;
             removed = unlink();
         }
         removed.map_err(|e| error("unlink", path.as_str(), e))?;
         if let Some(change) = change {
             change.made(parent, None);
         }
-        self.free_values(parent, annex);
+        self.release_values(annex);
         if stability == Stability::Stable {
             self.shared.sync_directory(parent, path.as_str())?;
         }
         Ok(())
     }
 
-    /// Frees the large values of a file that has lost its last name in `parent`.
-    pub(super) fn free_values(&self, parent: &OwnedFd, annex: Option<String>) {
-        let Some(annex) = annex else { return };
-        // After a loss of power the file must not come back without them.
-        let freed = self.shared.sync_directory(parent, "").and_then(|()| {
-            let freed = self.shared.home.large.free(&annex);
-            freed.map_err(|e| error("unlink", &annex, e))
-        });
-        if let Err(error) = freed {
-            tracing::warn!(%error, "large values of a deleted file were not freed: run `holdfast \
-                share check --repair`");
+    /// Lets a check free the large values of a file that has lost its last name.
+    pub(super) fn release_values(&self, annex: Option<String>) {
+        if let Some(annex) = annex {
+            self.shared.home.large.release(&annex);
         }
     }
 

@@ -270,7 +270,7 @@ impl Rewrite {
         fs::renameat(parent, &self.copy_name, parent, &*self.name)
             .map_err(|errno| old.error("rename", errno))?;
         self.backend.shared.sync_directory(parent, &old.path)?;
-        self.backend.free_values(parent, annex);
+        self.backend.release_values(annex);
         Ok(())
     }
 }
@@ -284,7 +284,7 @@ impl Drop for Rewrite {
             .and_then(|stat| new.annex_of_last_name(&stat));
         // After `replace` the copy has the file's name.
         if fs::unlinkat(parent, &self.copy_name, AtFlags::empty()).is_ok() {
-            self.backend.free_values(parent, annex);
+            self.backend.release_values(annex);
         }
     }
 }

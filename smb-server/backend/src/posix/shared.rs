@@ -113,6 +113,7 @@ impl Shared {
             writable: false,
             home: Arc::clone(&self.home),
             mount: OnceLock::new(),
+            is_renewed: Default::default(),
         }
     }
 
@@ -152,12 +153,15 @@ impl Shared {
             writable: false,
             home: Arc::clone(&self.home),
             mount: OnceLock::new(),
+            is_renewed: Default::default(),
         }
     }
 
     /// Waits until no other thread or node changes the file.
     pub(super) fn hold(&self, node: &Node) -> Result<UpdateLock<'_>> {
-        self.holds.hold(&self.root, &self.outer_shares(), node)
+        let held = self.holds.hold(&self.root, &self.outer_shares(), node)?;
+        node.is_renewed.reset();
+        Ok(held)
     }
 
     /// The other shares through which clients reach all of these files.

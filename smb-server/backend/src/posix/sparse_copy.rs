@@ -12,14 +12,13 @@ const STEP_BYTES: u64 = 64 << 20;
 const PIECE_BYTES: u64 = 64 << 10;
 
 /// Fills an empty file. `step` gets the bytes that are about to take new room, and may refuse.
-/// True: the blocks are shared, and the copy is that of one moment.
 pub(super) fn copy(
     from: &File,
     mut to: &File,
     step: &mut dyn FnMut(u64) -> Result<()>,
-) -> Result<bool> {
+) -> Result<()> {
     if fs::ioctl_ficlone(to, from).is_ok() {
-        return Ok(true);
+        return Ok(());
     }
     let stat = fs::fstat(from)?;
     let (size, mut at) = (stat.st_size.cast_unsigned(), 0);
@@ -54,8 +53,7 @@ pub(super) fn copy(
         copied.map_err(|e| Errno::from_io_error(&e).unwrap_or(Errno::IO))?;
         at = start + length;
     }
-    fs::ftruncate(to, size)?;
-    Ok(false)
+    fs::ftruncate(to, size)
 }
 
 /// Writes what is not zeros, from this offset on.

@@ -4,7 +4,14 @@
 //! Each change rewrites the attribute while the file is held (`hold`). A stream that outgrows it
 //! becomes a file in the store of large values (`large`).
 
-use std::{any::Any, fmt::Debug, sync::Arc};
+use std::{
+    any::Any,
+    fmt::Debug,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use parking_lot::Mutex;
 use rustix::fs::Statx;
@@ -12,7 +19,7 @@ use smb_types::CreateAction;
 
 use super::{
     file::PosixFile,
-    large::is_out_of_room,
+    large::{InPlace, is_out_of_room},
     node::{Node, stream_allocation},
     shared::Shared,
 };
@@ -44,6 +51,8 @@ pub(super) struct StreamFile {
     /// The file of a large stream stays open from its first change: a descriptor that is opened
     /// later may not learn of a failed write-back.
     changed: Mutex<Option<Arc<PosixFile>>>,
+    /// The file of a large stream was made after this open, so no earlier copy shares it.
+    is_separated: AtomicBool,
 }
 
 impl StreamFile {
@@ -97,6 +106,7 @@ impl StreamFile {
                 path,
                 want,
                 changed: Mutex::default(),
+                is_separated: AtomicBool::new(false),
             },
             action,
         ))
@@ -154,6 +164,25 @@ impl StreamFile {
         small: impl FnOnce(&mut Vec<u8>) -> Result<T>,
         large: impl FnOnce(&PosixFile) -> Result<T>,
     ) -> Result<T> {
+        self.change_or_discard(true, stability, small, large)
+    }
+
+    /// Discards the data.
+    fn empty(&self, stability: Stability) -> Result<()> {
+        let clear = |stream: &mut Vec<u8>| {
+            stream.clear();
+            Ok(())
+        };
+        self.change_or_discard(false, stability, clear, |file| file.set_len(0))
+    }
+
+    fn change_or_discard<T>(
+        &self,
+        keeps_data: bool,
+        stability: Stability,
+        small: impl FnOnce(&mut Vec<u8>) -> Result<T>,
+        large: impl FnOnce(&PosixFile) -> Result<T>,
+    ) -> Result<T> {
         WritePath::Stream.trace();
         let _marked = self.base.mount.mark_change()?;
         let before = self.sync_failures();
@@ -161,6 +190,7 @@ impl StreamFile {
         let done = match self.change_small(small)? {
             Some(done) => done,
             None => {
+                self.separate(keeps_data)?;
                 let file = self.large(true)?;
                 let done = large(&file)?;
                 // Some file systems show a change to other nodes only after a close.
@@ -176,6 +206,18 @@ impl StreamFile {
         Ok(done)
     }
 
+    /// Before this open first changes a large stream, gives the stream a new file.
+    fn separate(&self, keeps_data: bool) -> Result<()> {
+        if !self.is_separated.load(Relaxed) {
+            // A stream that is gone gets no annex.
+            self.size()?;
+            let xattr = &self.xattr();
+            (self.base.node).renew_annex(Some(InPlace { xattr, keeps_data }))?;
+            self.is_separated.store(true, Relaxed);
+        }
+        Ok(())
+    }
+
     /// None: the data are a large value, now at the latest, and were not changed.
     fn change_small<T>(&self, change: impl FnOnce(&mut Vec<u8>) -> Result<T>) -> Result<Option<T>> {
         let Some(before) = self.small()? else {
@@ -186,9 +228,11 @@ impl StreamFile {
         match change(&mut data)
             .and_then(|done| node.set_xattr(&self.xattr(), &closed(&data)).map(|()| done))
         {
-            Err(error) if is_out_of_room(&error) => node
-                .set_large(&self.xattr(), &closed(&before))
-                .map(|()| None),
+            Err(error) if is_out_of_room(&error) => {
+                node.set_large(&self.xattr(), &closed(&before))?;
+                self.is_separated.store(true, Relaxed);
+                Ok(None)
+            }
             done => done.map(Some),
         }
     }
@@ -297,6 +341,9 @@ impl BackendFile for StreamFile {
     }
 
     fn set_len(&self, size: u64) -> Result<()> {
+        if size == 0 {
+            return self.empty(Stability::Cached);
+        }
         self.change(
             Stability::Cached,
             |stream| {
@@ -317,14 +364,7 @@ impl BackendFile for StreamFile {
     }
 
     fn overwrite(&self, _with: &Overwrite, stability: Stability) -> Result<()> {
-        self.change(
-            stability,
-            |stream| {
-                stream.clear();
-                Ok(())
-            },
-            |file| file.set_len(0),
-        )
+        self.empty(stability)
     }
 
     fn metadata(&self) -> Result<Metadata> {

@@ -45,7 +45,10 @@ fn an_inner_share_needs_no_outer_share() {
     assert_whole(&inner, "f");
     assert_whole(&*take(&inner, &job("1", None), 7), "f");
     inner.unlink(&p("f"), None, Stability::Cached).unwrap();
-    sh(&dir, "rmdir outer/.holdfast-volume.large/files");
+    sh(
+        &dir,
+        "cd outer/.holdfast-volume.large; test -e released/$(ls files)",
+    );
 }
 
 #[test]

@@ -4,7 +4,8 @@ use std::{sync::atomic::AtomicU64, time::Duration};
 
 use smb_backend::Stability::{Cached, Stable};
 use smb_backend::{
-    Ea, LargeValues, Overwrite, StoredDescriptor, check_large_values, has_retired_values,
+    Ea, LargeValues, Overwrite, StoredDescriptor, check_large_values, free_released_values,
+    has_released_values, has_retired_values,
 };
 
 use super::*;
@@ -20,6 +21,14 @@ fn with_stream() -> (TempDir, PosixBackend) {
 
 fn check(fs: &PosixBackend, repair: bool) -> LargeValues {
     check_large_values(std::slice::from_ref(fs), repair, &AtomicU64::new(0)).unwrap()
+}
+
+/// What a node does by itself, until nothing is left to do.
+fn free_released(dir: &TempDir, fs: &PosixBackend) {
+    for _ in 0..3 {
+        free_released_values(std::slice::from_ref(fs), &AtomicU64::new(0)).unwrap();
+    }
+    assert!(!has_released_values(dir.path(), Duration::ZERO, 0));
 }
 
 /// Whether this file system forgets a descriptor with the name that it was opened by, as libfuse
@@ -56,6 +65,7 @@ fn a_stream_follows_its_file_and_goes_with_the_last_name() {
     assert!(!has_retired_values(dir.path(), Duration::ZERO));
 
     fs.unlink(&p("c"), None, Cached).unwrap();
+    free_released(&dir, &fs);
     assert_eq!(check(&fs, false), LargeValues::default());
     sh(
         &dir,
@@ -90,7 +100,7 @@ fn a_stream_has_a_name_of_255_characters() {
 }
 
 #[test]
-fn a_copy_changes_alone_and_outlives_its_original_after_a_repair() {
+fn a_repair_gives_a_copy_its_own_values() {
     let (dir, fs) = with_stream();
     sh(&dir, "for n in b c d; do cp --preserve=xattr a $n; done");
     open(&fs, "b:s").set_len(3).unwrap();
@@ -110,13 +120,98 @@ fn a_copy_changes_alone_and_outlives_its_original_after_a_repair() {
     assert_eq!(read(&fs, "c:s"), vec![1; LARGE]);
 }
 
+/// The large stream, attribute and descriptor of a file.
+fn values(fs: &PosixBackend, name: &str) -> impl PartialEq + use<> {
+    let (file, data) = (open(fs, name), read(fs, &format!("{name}:s")));
+    let streams = Vec::from_iter(file.streams().unwrap().into_iter().map(|it| it.name));
+    (
+        data,
+        streams,
+        file.eas().unwrap(),
+        file.security().unwrap().stored,
+    )
+}
+
+fn large_ea(byte: u8, bytes: usize) -> [Ea; 1] {
+    let (name, value) = ("E".to_owned(), vec![byte; bytes]);
+    [Ea { name, value }]
+}
+
+#[test]
+fn no_change_of_an_original_or_of_its_local_copy_reaches_the_other() {
+    let changes: [fn(&PosixBackend, &str, &str); 13] = [
+        |fs, _, s| open(fs, s).write_at(5, b"new", Cached).unwrap(),
+        |fs, _, s| _ = open(fs, s).append(b"new", Stable).unwrap(),
+        |fs, _, s| open(fs, s).set_len(3).unwrap(),
+        |fs, _, s| open(fs, s).set_len(0).unwrap(),
+        |fs, f, _| _ = make(fs, &format!("{f}:t"), &vec![2; LARGE]),
+        |fs, f, _| fs.remove_stream(&p(f), "s", None, Cached).unwrap(),
+        |fs, f, _| {
+            fs.rename_stream(&p(f), "s", "t", false).unwrap();
+            open(fs, &format!("{f}:t")).set_len(3).unwrap();
+        },
+        |fs, f, _| open(fs, f).set_eas(&large_ea(2, 60_000)).unwrap(),
+        |fs, f, _| open(fs, f).set_eas(&large_ea(0, 0)).unwrap(),
+        |fs, f, _| open(fs, f).set_security_descriptor(&descriptor(2)).unwrap(),
+        |fs, f, _| {
+            open(fs, f)
+                .overwrite(&Overwrite::default(), Cached)
+                .unwrap()
+        },
+        |fs, f, _| fs.unlink(&p(f), None, Cached).unwrap(),
+        |fs, f, _| fs.rename(&p("other"), &p(f), true, Cached).unwrap(),
+    ];
+    for (number, change) in changes.iter().enumerate() {
+        for (changed, kept) in [("a", "copy"), ("copy", "a")] {
+            let (dir, fs) = with_stream();
+            let file = open(&fs, "a");
+            file.set_eas(&large_ea(1, 60_000)).unwrap();
+            file.set_security_descriptor(&descriptor(1)).unwrap();
+            let before = values(&fs, "a");
+            sh(&dir, "touch other; cp -a a copy");
+            change(&fs, changed, &format!("{changed}:s"));
+            assert!(values(&fs, kept) == before, "change {number} of {changed}");
+            free_released(&dir, &fs);
+            assert_eq!([true; 2].map(|it| check(&fs, it).damaged), [0; 2]);
+            assert!(values(&fs, kept) == before, "change {number} of {changed}");
+        }
+    }
+}
+
+#[test]
+fn each_open_copies_a_stream_once_and_the_old_data_are_freed() {
+    let (dir, fs) = with_stream();
+    let count = |annexes| {
+        let all = "find .holdfast-volume.large";
+        sh(
+            &dir,
+            &format!("test $({all} -name '*-*-*' -type d | wc -l) = {annexes}"),
+        );
+    };
+    let opens = [open(&fs, "a:s"), open(&fs, "a:s")];
+    for (at, stream) in (0..10).zip(opens.iter().cycle()) {
+        stream.write_at(at, &[7], Cached).unwrap();
+    }
+    count(3);
+    let is_due = |bytes| has_released_values(dir.path(), Duration::MAX, bytes);
+    assert!(is_due(2 * LARGE as u64) && !is_due(3 * LARGE as u64));
+
+    // A file that is outside the share for a while keeps its values.
+    sh(&dir, "mv a .holdfast-volume.away");
+    free_released(&dir, &fs);
+    sh(&dir, "mv .holdfast-volume.away a");
+    count(1);
+    assert!(read(&fs, "a:s") == [vec![7; 10], vec![1; LARGE - 10]].concat());
+}
+
 #[test]
 fn a_check_finds_lost_pointers_and_names_lost_values() {
     let (dir, fs) = with_stream();
     if open(&fs, "a").key().generation != 0 {
+        (0..8).for_each(|_| _ = open(&fs, "a:s").append(&[1], Cached).unwrap());
         xattr::remove(dir.path().join("a"), "user.holdfast.large").unwrap();
         assert_eq!(check(&fs, true).found_again, 1);
-        assert_eq!(read(&fs, "a:s").len(), LARGE);
+        assert_eq!(read(&fs, "a:s").len(), LARGE + 8);
     }
     sh(&dir, "rm -r .holdfast-volume.large");
     assert!(check(&fs, true).damaged_paths[0].ends_with("/a"));
@@ -190,6 +285,7 @@ fn a_replaced_link_leaves_the_values_of_its_target() {
     fs.link(&p("other"), &p("two"), true, Cached).unwrap();
     assert_eq!(read(&fs, "a:s").len(), LARGE);
     fs.rename(&p("one"), &p("A"), true, Cached).unwrap();
+    free_released(&dir, &fs);
     assert_eq!(check(&fs, false), LargeValues::default());
 }
 

@@ -8,6 +8,7 @@ mod large_values;
 mod leftovers;
 mod links;
 mod mapped_names;
+mod moments;
 mod replacing;
 mod restored;
 mod rewrite;

@@ -86,7 +86,11 @@ fn the_copy_has_everything_but_the_inode() {
         "holes"
     );
     assert_eq!((copied.into_inner(), names(&dir)), (SIZE, 1));
-    let found = check_large_values(&[fs], false, &AtomicU64::new(0)).unwrap();
+    let fs = [fs];
+    for _ in 0..2 {
+        smb_backend::free_released_values(&fs, &AtomicU64::new(0)).unwrap();
+    }
+    let found = check_large_values(&fs, false, &AtomicU64::new(0)).unwrap();
     assert_eq!(
         (
             found.owners,

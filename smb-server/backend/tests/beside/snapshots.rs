@@ -15,6 +15,7 @@ pub(super) fn job(name: &str, previous: Option<&str>) -> SnapshotJob {
         name: name.to_owned(),
         previous,
         quiet_after: Duration::ZERO,
+        writers: None,
         writable: false,
     }
 }

@@ -99,6 +99,10 @@ impl smb_server::Store for IncarnationStore {
         IoGuard::new(self.store.begin_io(file, open))
     }
 
+    fn drained_on(&self, volumes: std::collections::BTreeSet<u64>) -> BoxFuture<'_, ()> {
+        Box::pin(async move { self.store.drained_on(&volumes).await })
+    }
+
     fn note_removed(&self, open: OpenId) -> bool {
         self.store.note_removed(open)
     }

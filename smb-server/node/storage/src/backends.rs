@@ -149,6 +149,7 @@ impl Storage {
             method,
             previous,
             writable,
+            writers,
         } = order.clone();
         let tool = match method {
             SnapshotMethod::Btrfs => SnapshotTool::Btrfs,
@@ -169,6 +170,7 @@ impl Storage {
             previous,
             quiet_after: QUIET_AFTER,
             writable,
+            writers,
         })
     }
 }

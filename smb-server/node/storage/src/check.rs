@@ -1,4 +1,4 @@
-//! Checks of the large values on a volume: on request, and a week after some may have become free.
+//! Checks of the large values on a volume: on request, and after some may have become free.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,12 +13,20 @@ use holdfast_base::{
 };
 use persistence::Store;
 use persistence_model::{NodeId, Share, State};
-use smb_backend::{LargeValues, check_large_values, has_retired_values};
+use smb_backend::{
+    BackendError, LargeValues, PosixBackend, check_large_values, free_released_values,
+    has_released_values, has_retired_values,
+};
 use smb_server::snapshots::is_caretaker;
 
 use super::backends::{open, text};
 
-const PAUSE: Duration = Duration::from_hours(6);
+const PAUSE: Duration = Duration::from_mins(15);
+/// A whole check, and one that has failed, begin only after every so many pauses.
+const PAUSES_PER_CHECK: u32 = 24;
+/// Values that clients have replaced or deleted are freed after this time, or at this size.
+const RELEASED_MAX: Duration = Duration::from_hours(24);
+const RELEASED_BYTES_MAX: u64 = 1 << 30;
 /// A check walks all files, so it is rare.
 const RETIRED_MAX: Duration = Duration::from_hours(7 * 24);
 
@@ -59,12 +67,23 @@ fn shares_on(state: &State, volume: u64) -> BTreeMap<String, Share> {
 }
 
 fn begin_with(shares: BTreeMap<String, Share>, volume: u64, repair: bool) -> Arc<Check> {
+    start(shares, volume, repair, move |backends, files| {
+        check_large_values(backends, repair, files)
+    })
+}
+
+fn start(
+    shares: BTreeMap<String, Share>,
+    volume: u64,
+    repair: bool,
+    walk: impl FnOnce(&[PosixBackend], &AtomicU64) -> Result<LargeValues, BackendError> + Send + 'static,
+) -> Arc<Check> {
     let files = AtomicU64::new(0);
     CHECKS.start(volume, Progress { repair, files }, |check| async move {
         let work = move || {
             let backends: Result<Vec<_>, _> = shares.values().map(open).collect();
             backends
-                .and_then(|backends| check_large_values(&backends, repair, &check.progress.files))
+                .and_then(|backends| walk(&backends, &check.progress.files))
                 .map_err(text)
         };
 
@@ -76,11 +95,24 @@ fn begin_with(shares: BTreeMap<String, Share>, volume: u64, repair: bool) -> Arc
 
 /// Never ends.
 pub async fn free_deleted(store: Store) {
-    loop {
+    for pauses in (1..=PAUSES_PER_CHECK).cycle() {
         tokio::time::sleep(PAUSE).await;
         let shares = store.with_state(|state| cared_for(state, store.node()));
-        for volume in due_volumes(shares, RETIRED_MAX).await {
-            begin(&store, volume, true);
+        let is_long_ago = pauses == PAUSES_PER_CHECK;
+        let mut whole = BTreeSet::new();
+        if is_long_ago {
+            whole = due_volumes(shares.clone(), RETIRED_MAX).await;
+        }
+        for volume in &whole {
+            begin(&store, *volume, true);
+        }
+        let is_due = |path: &Path| has_released_values(path, RELEASED_MAX, RELEASED_BYTES_MAX);
+        for &volume in volumes_where(shares, is_due).await.difference(&whole) {
+            let has_failed = last(volume).is_some_and(|it| matches!(it.result(), Some(Err(_))));
+            if is_long_ago || !has_failed {
+                let shares = store.with_state(|state| shares_on(state, volume));
+                start(shares, volume, true, free_released_values);
+            }
         }
     }
 }
@@ -94,9 +126,17 @@ fn cared_for(state: &State, node: NodeId) -> Vec<Share> {
 
 /// Each once: a second repair at once would free the values that the first has just retired.
 async fn due_volumes(shares: Vec<Share>, age: Duration) -> BTreeSet<u64> {
-    let is_due = move |share: &&Share| has_retired_values(Path::new(&share.settings.path), age);
+    volumes_where(shares, move |path| has_retired_values(path, age)).await
+}
+
+async fn volumes_where(
+    shares: Vec<Share>,
+    is_due: impl Fn(&Path) -> bool + Send + 'static,
+) -> BTreeSet<u64> {
     let due = may_hang::start(move || {
-        let due = shares.iter().filter(is_due);
+        let due = shares
+            .iter()
+            .filter(|share| is_due(Path::new(&share.settings.path)));
         due.map(|share| share.settings.volume.id).collect()
     });
     due.await.unwrap_or_default()

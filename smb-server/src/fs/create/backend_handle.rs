@@ -81,7 +81,7 @@ impl BackendHandle {
     /// The path for its open, which names the link itself exactly if the open is a junction.
     fn take_path(&mut self, record: &persistence_model::Open) -> RelPath {
         let path = std::mem::take(&mut self.path);
-        if junction::opens_junction(record.create_options) && !path.is_set_aside() {
+        if !record.is_posix() && !path.is_set_aside() {
             return path.no_follow(junction::holds_link(record.is_directory, &*self.file));
         }
         path
@@ -504,8 +504,7 @@ pub(super) fn find_recorded(
         let reopen = |at: &Target| blocking(|| open_if_same(names, share, record, at, file, want));
         let mut reopened = reopen(&target);
         // A junction is the link itself. Version 0.3.0 followed symbolic links for POSIX opens too.
-        let may_be_junction =
-            record.is_directory && junction::opens_junction(record.create_options);
+        let may_be_junction = record.is_directory && !record.is_posix();
         if (may_be_junction || record.is_posix()) && matches!(reopened, Ok(None)) {
             target.path = target.path.no_follow(may_be_junction);
             reopened = reopen(&target);

@@ -23,7 +23,7 @@ pub(crate) use backend_handle::{close, is_still_there, renamed_key, reopen_as};
 pub(crate) use interrupted_rename::report_rename;
 pub(crate) use opened::Opened;
 pub(crate) use params::CreateParams;
-use smb_types::{ClientGuid, CreateGuid, CreateOptions, NtStatus};
+use smb_types::{ClientGuid, CreateDisposition, CreateGuid, CreateOptions, NtStatus};
 
 use super::{Caller, FileOp, audit::Audit, recycle};
 use crate::{error::Refusal, state::Server};
@@ -59,6 +59,12 @@ async fn follow_and_open(
         )?),
         None => None,
     };
+    let may_change = params.disposition != CreateDisposition::Open
+        || params.options.contains(CreateOptions::DELETE_ON_CLOSE);
+    if may_change && params.reconnect.is_none() {
+        let share = caller.tree()?.share.share_id;
+        caller.server().snapshots.holds.pass(share).await;
+    }
     for _ in 0..=reparse::JUNCTIONS_MAX {
         if params.reconnect.is_none() {
             super::journal::lookup::for_path(caller, &params.target.path).await?;

@@ -48,6 +48,8 @@ pub(crate) struct CreateParams {
     pub(crate) target: Target,
     /// The file behind the symbolic link that `target` ends at, if the open keeps the link's name.
     pub(super) link_target: Option<RelPath>,
+    /// `target` is a link or junction that the server does not follow, and is opened itself.
+    pub(super) opens_reparse_point: bool,
     /// TWrp, in seconds since 1970.
     pub(crate) version: Option<u64>,
     /// DesiredAccess as sent.
@@ -114,6 +116,7 @@ impl CreateParams {
         Ok(Self {
             target,
             link_target: None,
+            opens_reparse_point: false,
             version: version(&contexts),
             desired_access: request.desired_access,
             access,

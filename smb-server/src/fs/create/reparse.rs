@@ -1,10 +1,11 @@
 //! Reparse points in the way of a CREATE (MS-FSA 2.1.5.1): the client follows a symbolic link, the
 //! server a junction. The server also follows a symbolic link of the file system, unless the open
-//! is a POSIX one.
+//! is a POSIX one. Unless the share follows links to directories, such a link or junction is opened
+//! itself, and no path leads through it.
 //!
 //! A reparse point has no entries. So it is looked for only where a name is missing.
 
-use smb_backend::{RelPath, name::eq_ignore_case};
+use smb_backend::{BackendError, RelPath, name::eq_ignore_case};
 use smb_proto::fsctl::reparse_point::{ReparseBuffer, ReparseData};
 use smb_proto::message::error_response::SymlinkError;
 use smb_types::{AccessMask, NtStatus};
@@ -14,7 +15,10 @@ use crate::{
     access::SYMLINK_ON_THE_WAY,
     blocking::blocking,
     error::Refusal,
-    fs::{Caller, view::TreeView},
+    fs::{
+        Caller,
+        view::{FOLDER_LINK, TreeView, check_no_link_above, follows_folder_links},
+    },
     state::junction::opens_junction,
 };
 
@@ -78,7 +82,20 @@ pub(super) fn follow(
     if params.posix_mode.is_some() {
         return Err(IN_THE_WAY);
     }
-    behind_junction(caller, path, depth, &bytes)
+    let behind = behind_junction(caller, path, depth, &bytes)?;
+    if passes_folder_links(caller, params)? {
+        return Ok(behind);
+    }
+    if depth < path.components().count() {
+        return Err(FOLDER_LINK);
+    }
+    params.opens_reparse_point = true;
+    Ok(path.clone())
+}
+
+/// A handle is reclaimed by the path that it was opened with, whatever the option says by now.
+fn passes_folder_links(caller: &dyn Caller, params: &CreateParams) -> Result<bool, Refusal> {
+    Ok(params.reconnect.is_some() || follows_folder_links(caller.server(), caller.tree()?))
 }
 
 /// The path under which a file is opened after the symbolic links of the file system are followed.
@@ -94,22 +111,33 @@ fn behind_symlinks(caller: &dyn Caller, params: &mut CreateParams) -> Result<Rel
             "a symbolic link has no target",
         ));
     }
+    let passes = passes_folder_links(caller, params)?;
+    if !passes {
+        check_no_link_above(&asker, path)?;
+    }
     let may_delete = params
         .access
         .intersects(AccessMask::DELETE | AccessMask::MAXIMUM_ALLOWED);
-    let is_directory =
-        |at| blocking(|| asker.names().lookup(&at)).is_ok_and(|it| it.metadata.is_directory());
-    let may_be_junction =
-        opens_junction(params.options) && asker.reach(&file).is_ok_and(is_directory);
+    let is_directory = || {
+        let at = asker.reach(&file)?;
+        match blocking(|| asker.names().lookup(&at)) {
+            Err(BackendError::NotFound { .. }) => Ok::<_, Refusal>(false),
+            found => Ok(found?.metadata.is_directory()),
+        }
+    };
+    let may_be_junction = (!passes || opens_junction(params.options)) && is_directory()?;
     if !may_be_junction && (params.target.stream.is_some() || !may_delete) {
         return Ok(file);
     }
     let name = view.resolve_directories(&asker, path)?;
     // An 8.3 name or another spelling differs from the resolved path too.
     let itself = asker.reach(&name.clone().no_follow(true))?;
-    let is_link =
-        blocking(|| asker.names().lookup(&itself)).is_ok_and(|it| it.metadata.is_symlink());
+    let is_link = match blocking(|| asker.names().lookup(&itself)) {
+        Err(BackendError::NotFound { .. }) => false,
+        found => found?.metadata.is_symlink(),
+    };
     if is_link && may_be_junction {
+        params.opens_reparse_point = true;
         return Ok(name.no_follow(true));
     }
     params.link_target = (is_link && name != file).then_some(file);
@@ -128,7 +156,7 @@ fn next_recorded_path(caller: &dyn Caller, path: &RelPath) -> Option<RelPath> {
 /// The place of a new name in a rename or link of the file at `from`.
 ///
 /// # Errors
-/// OBJECT_PATH_NOT_FOUND below any other reparse point.
+/// [`FOLDER_LINK`]; OBJECT_PATH_NOT_FOUND below any other reparse point.
 pub(crate) fn through_junctions(
     caller: &dyn Caller,
     from: &RelPath,
@@ -150,6 +178,9 @@ pub(crate) fn through_junctions(
         let Ok(behind) = behind_junction(caller, &path, depth, &bytes) else {
             break;
         };
+        if !follows_folder_links(caller.server(), caller.tree()?) {
+            return Err(FOLDER_LINK);
+        }
         path = behind;
     }
     Err(Refusal::new(

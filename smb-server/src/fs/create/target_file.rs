@@ -25,10 +25,7 @@ use crate::{
         target::{self, Found},
     },
     local_programs::{self, Watch},
-    state::{
-        TreeConnect,
-        junction::{opens_junction, show_as_junction},
-    },
+    state::{TreeConnect, junction::show_as_junction},
 };
 
 /// The name that a CREATE is about, and who asks.
@@ -139,7 +136,7 @@ impl<'a> TargetFile<'a> {
 
     /// Makes a junction of a symbolic link that is not followed, unless the open is a POSIX one.
     fn show_link(&self, found: &mut Metadata) {
-        if found.is_symlink() && opens_junction(self.params.options) && self.stream().is_none() {
+        if found.is_symlink() && self.params.posix_mode.is_none() && self.stream().is_none() {
             show_as_junction(found);
         }
     }
@@ -197,6 +194,7 @@ impl<'a> TargetFile<'a> {
     fn stops_at(&self, known: Option<&Metadata>) -> bool {
         let (options, names) = (self.params.options, self.asker.names());
         !options.contains(CreateOptions::OPEN_REPARSE_POINT)
+            && !self.params.opens_reparse_point
             && known.is_none_or(|file| file.attributes.contains(FileAttributes::REPARSE_POINT))
             && matches!(blocking(|| names.reparse_point(&self.at)), Ok(Some(_)))
     }

@@ -49,6 +49,8 @@ pub(crate) async fn change(
     request: NameChange,
 ) -> Result<(), Refusal> {
     super::journal::wait::for_operation(caller, open, FileOp::Rename).await?;
+    let share = open.tree.share.share_id;
+    caller.server().snapshots.holds.pass(share).await;
     let _turn = name_change::begin(caller, open).await?;
     let (op, new_name) = request.op(open);
     let mut change = Change::begin(caller, open, op)?;

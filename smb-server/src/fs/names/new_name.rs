@@ -9,7 +9,11 @@ use crate::{
     blocking::blocking,
     error::{Refusal, check_outcome},
     fs::{
-        Caller, create::reparse::through_junctions, location, target::Target, view::TreeView,
+        Caller,
+        create::reparse::through_junctions,
+        location,
+        target::Target,
+        view::{self, TreeView},
         wait::propose_and_wait,
     },
     state::{Open, junction::is_junction},
@@ -52,7 +56,12 @@ pub(super) fn parse(caller: &dyn Caller, open: &Open, name: &str) -> Result<Targ
     // their directory, whose path is known.
     let is_other = |directory: RelPath| !directory.is_root() && from.parent() != Some(directory);
     if path.parent().is_some_and(is_other) {
-        path = TreeView::of(&open.tree).resolve_directories(&caller.asker()?, &path)?;
+        let asker = caller.asker()?;
+        let real = TreeView::of(&open.tree).resolve_directories(&asker, &path)?;
+        if !real.eq_ignore_case(&path) && !view::follows_folder_links(caller.server(), &open.tree) {
+            view::check_no_link_above(&asker, &path)?;
+        }
+        path = real;
     }
     if is_junction(open) {
         path = path.no_follow(true);

@@ -191,7 +191,8 @@ impl<'a> Bins<'a> {
         Ok(all.into_iter().filter(is_near))
     }
 
-    /// Creates the private bin that will take a file.
+    /// Creates the directory that will take a file, so that a full disk refuses the request for
+    /// its deletion. Clients do not show the errors of a CLOSE.
     pub(super) fn prepare(
         &mut self,
         place: &Place,
@@ -202,7 +203,34 @@ impl<'a> Bins<'a> {
         let top = top.ok_or_else(|| BackendError::CrossDevice {
             path: from.to_string(),
         })?;
-        self.private_bin(&top, &deleter.identity).map(drop)
+        let day = self.today(&top, deleter)?;
+        match self.folder_of(&day, &top, (place, deleter)) {
+            // `take` copes with both: the path is too long, or the user is emptying the bin.
+            Err(
+                BackendError::NameTooLong { .. }
+                | BackendError::NotFound { .. }
+                | BackendError::ParentNotFound { .. },
+            ) => Ok(()),
+            made => made.map(drop),
+        }
+    }
+
+    /// Finds or creates today's directory in a deleter's private bin.
+    fn today(&mut self, top: &RelPath, deleter: &Deleter) -> Result<RelPath, BackendError> {
+        let bin = self.private_bin(top, &deleter.identity)?;
+        self.inner(&bin, &super::day(self.server, 0), &deleter.users())
+    }
+
+    /// Finds or creates the directory below a day that stands for a file's folder.
+    fn folder_of(
+        &mut self,
+        day: &RelPath,
+        top: &RelPath,
+        (place, deleter): (&Place, &Deleter),
+    ) -> Result<RelPath, BackendError> {
+        let rest = place.path.within(top).unwrap_or_else(|| place.path.clone());
+        let (folders, users) = (rest.parent().unwrap_or_default(), deleter.users());
+        (folders.components()).try_fold(day.clone(), |above, name| self.inner(&above, name, &users))
     }
 
     /// Gives a file a name in the bin, and returns that name.
@@ -247,15 +275,9 @@ impl<'a> Bins<'a> {
         (place, deleter): (&Place, &Deleter),
         how: Transfer,
     ) -> Result<RelPath, BackendError> {
-        let mut users = vec![deleter.identity.sid.clone(), deleter.acting_as.clone()];
-        users.dedup();
-        let bin = self.private_bin(top, &deleter.identity)?;
-        let day = self.inner(&bin, &super::day(self.server, 0), &users)?;
-        let rest = place.path.within(top).unwrap_or_else(|| place.path.clone());
-        let (folders, name) = (rest.parent().unwrap_or_default(), rest.file_name());
-        let name = name.unwrap_or_default();
-        let directory = (folders.components())
-            .try_fold(day.clone(), |above, name| self.inner(&above, name, &users));
+        let day = self.today(top, deleter)?;
+        let name = place.path.file_name().unwrap_or_default();
+        let directory = self.folder_of(&day, top, (place, deleter));
         let taken = match directory.and_then(|to| self.give_name(from, (&to, name), how)) {
             Err(BackendError::NameTooLong { .. }) => self.give_name(from, (&day, name), how)?,
             taken => taken?,

@@ -22,6 +22,13 @@ impl Deleter {
         }
     }
 
+    /// The users who may work in the directories of its bin.
+    pub(super) fn users(&self) -> Vec<Sid> {
+        let mut users = vec![self.identity.sid.clone(), self.acting_as.clone()];
+        users.dedup();
+        users
+    }
+
     pub(super) fn system() -> Self {
         Self {
             identity: Identity::system(),

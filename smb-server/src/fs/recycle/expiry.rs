@@ -85,6 +85,7 @@ async fn expire_in(server: &Arc<Server>, share: &Share) {
         .map(|day| (day, false))
         .collect();
     while let Some((path, is_emptied)) = stack.pop() {
+        server.snapshots.holds.pass(share.share_id).await;
         let _slot = io.slot().await;
         if !server.store.lease_valid() {
             return;

@@ -73,34 +73,40 @@ fn has_data(file: &dyn BackendFile, metadata: &Metadata) -> Result<bool, Backend
     Ok(metadata.size > 0 || file.streams()?.iter().any(|stream| stream.size > 0))
 }
 
-/// What a failure of the bin means. None: the file is deleted without it, because the users of a
-/// full disk must be able to delete.
-fn unless_full<T>(share: &Share, done: Result<T, BackendError>) -> Result<Option<T>, BackendError> {
-    match done {
-        Ok(done) => Ok(Some(done)),
-        Err(error @ (BackendError::NoSpace { .. } | BackendError::OverQuota { .. })) => {
-            tracing::warn!(share = share.name, %error, "the disk is full, so a deleted file is not kept in the recycle bin: free disk space");
-            Ok(None)
-        }
-        Err(error) => {
-            tracing::warn!(share = share.name, %error, "a file is not deleted because it cannot be moved to the recycle bin: check the .recycle directory");
-            Err(error)
-        }
+/// Logs why the bin does not take a file, which therefore stays.
+fn not_taken(share: &Share, error: BackendError) -> BackendError {
+    if is_full(&error) {
+        tracing::warn!(share = share.name, %error, "a file is not deleted because the recycle bin has no disk space for its name: delete files in .recycle, or set recycle=off");
+    } else {
+        tracing::warn!(share = share.name, %error, "a file is not deleted because it cannot be moved to the recycle bin: check the .recycle directory");
     }
+    error
+}
+
+const fn is_full(error: &BackendError) -> bool {
+    matches!(
+        error,
+        BackendError::NoSpace { .. } | BackendError::OverQuota { .. }
+    )
+}
+
+/// Tells whether an error of the bin ends a deletion. After any other, the deletion is repeated.
+pub(crate) fn is_refusal(error: &BackendError) -> bool {
+    is_full(error) || !error.is_failure_of_storage()
 }
 
 fn refusal(error: BackendError) -> Refusal {
-    if error.is_failure_of_storage() {
+    if is_full(&error) || error.is_failure_of_storage() {
         error.into()
     } else {
         NOT_KEPT
     }
 }
 
-/// Creates the client's private bin for a file that it is about to delete. Blocks.
+/// Creates the directory in the client's private bin for a file that it is about to delete. Blocks.
 ///
 /// # Errors
-/// CANNOT_DELETE if that fails, unless the disk is full.
+/// DISK_FULL; CANNOT_DELETE if that fails for another reason.
 pub(crate) fn prepare(
     server: &Arc<Server>,
     share: &Share,
@@ -119,7 +125,7 @@ pub(crate) fn prepare(
             _ => Ok(()),
         }
     });
-    unless_full(share, prepared).map(drop).map_err(refusal)
+    prepared.map_err(|error| refusal(not_taken(share, error)))
 }
 
 /// [`prepare`] before a CREATE that deletes on close. The CREATE itself refuses a client that may
@@ -230,19 +236,19 @@ pub(crate) fn keep(
     let Some(place) = place else { return Ok(false) };
     let deleter = label.map_or_else(Deleter::system, |label| label.deleter);
     let moved = bins.take(&path, &place, &deleter, Transfer::Move);
-    let is_kept = unless_full(share, moved)?.is_some();
+    moved.map_err(|error| not_taken(share, error))?;
     // Another name of the file may be marked, too.
-    if is_kept && metadata.links <= 1 {
+    if metadata.links <= 1 {
         DeletionLabel::remove(&*file);
     }
-    Ok(is_kept)
+    Ok(true)
 }
 
 /// Runs `replace`, which gives an open's file a new name. `taken` is that name if another file has
 /// it, which goes to the client's bin. Blocks.
 ///
 /// # Errors
-/// CANNOT_DELETE if it cannot, unless the disk is full; the error of `replace`.
+/// DISK_FULL or CANNOT_DELETE if it cannot; the error of `replace`.
 pub(crate) fn replacing(
     caller: &dyn Caller,
     open: &Open,
@@ -263,7 +269,7 @@ pub(crate) fn replacing(
             match bins.take(&old.path, &place, &deleter, Transfer::LinkIfPossible) {
                 // A deletion has taken it meanwhile.
                 Err(_) if file_at(backend, path)?.is_none() => return Ok(replace()?),
-                linked => unless_full(share, linked).map_err(refusal)?,
+                linked => Some(linked.map_err(|error| refusal(not_taken(share, error)))?),
             }
         }
         _ => None,

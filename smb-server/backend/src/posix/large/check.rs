@@ -20,6 +20,8 @@ use rustix::{
 use super::{
     super::{errno::error, kind_of, marker, node::Node, own, shared::Shared, tree},
     ANNEXES, DESCRIPTORS, LargeStore, POINTER, STORE, Section, errno, owner_prefix,
+    released::released_in,
+    values::is_out_of_room,
     walk::{Visitor, walk, walk_below},
 };
 use crate::{FileKind, OwnFile, Result, StoredDescriptor, posix::PosixBackend};
@@ -53,6 +55,10 @@ type Entries<'a> = BTreeMap<String, Vec<(&'a LargeStore, bool)>>;
 
 struct Check<'a> {
     repair: bool,
+    /// Only released annexes are looked for.
+    is_partial: bool,
+    /// Annexes that the repair has taken from a copy.
+    separated: BTreeSet<String>,
     files: &'a AtomicU64,
     annexes: &'a Entries<'a>,
     /// Names of annexes and descriptors.
@@ -69,6 +75,24 @@ pub fn check_large_values(
     repair: bool,
     files: &AtomicU64,
 ) -> Result<LargeValues> {
+    check(shares, repair, false, files)
+}
+
+/// Repairs only the values that clients have replaced or deleted. The first call that finds no file
+/// for one retires it, and the second removes it.
+///
+/// # Errors
+/// As [`check_large_values`].
+pub fn free_released_values(shares: &[PosixBackend], files: &AtomicU64) -> Result<LargeValues> {
+    check(shares, true, true, files)
+}
+
+fn check(
+    shares: &[PosixBackend],
+    repair: bool,
+    is_partial: bool,
+    files: &AtomicU64,
+) -> Result<LargeValues> {
     let failed = |errno| error("a call in the store of large values", STORE, errno);
     let began = SystemTime::now();
     for share in shares {
@@ -77,10 +101,19 @@ pub fn check_large_values(
         own::refuse_untrusted(&share.shared.root, &kinds)
             .map_err(|it| it.in_call("open", STORE))?;
     }
-    let annexes = entries(shares, ANNEXES).map_err(failed)?;
-    let descriptors = entries(shares, DESCRIPTORS).map_err(failed)?;
+    let stores = shares.iter().map(|share| &share.shared.home.large);
+    let released = stores.map(|store| Ok((store, released_in(&store.root)?)));
+    let released: Vec<_> = released.collect::<Result<_, _>>().map_err(failed)?;
+    let mut annexes = entries(shares, ANNEXES).map_err(failed)?;
+    let mut descriptors = entries(shares, DESCRIPTORS).map_err(failed)?;
+    if is_partial {
+        annexes.retain(|name, _| released.iter().any(|(_, names)| names.contains(name)));
+        descriptors.clear();
+    }
     let mut check = Check {
         repair,
+        is_partial,
+        separated: BTreeSet::new(),
         files,
         annexes: &annexes,
         used: BTreeSet::new(),
@@ -97,7 +130,10 @@ pub fn check_large_values(
     }
     check.sweep(ANNEXES, &annexes).map_err(failed)?;
     check.sweep(DESCRIPTORS, &descriptors).map_err(failed)?;
-    for share in shares.iter().filter(|_| repair) {
+    for (store, names) in released.iter().filter(|_| repair) {
+        check.unlist(store, names).map_err(failed)?;
+    }
+    for share in shares.iter().filter(|_| repair && !is_partial) {
         // Without the note the next check only comes sooner.
         _ = note_check(&share.shared.root, began);
     }
@@ -154,6 +190,30 @@ fn note_check(root: &OwnedFd, began: SystemTime) -> Result<(), Errno> {
 }
 
 impl Check<'_> {
+    /// Takes the annexes off a store's list that are gone, or that a file goes on using.
+    fn unlist(&self, store: &LargeStore, released: &BTreeSet<String>) -> Result<(), Errno> {
+        for name in released {
+            let stays = self.used.contains(name) && !self.separated.contains(name);
+            if stays || ANNEXES.open(&store.root, name).is_none() {
+                store.unlist_released(name)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a copy its own values, and completes an interrupted move.
+    fn repair_annex(&mut self, share: &Shared, node: &Node, name: &str) -> Result<()> {
+        let _held = share.hold(node)?;
+        if node.named_annex()?.is_some() {
+            return Ok(());
+        }
+        match node.own_annex() {
+            // The copy goes on sharing them.
+            Err(error) if is_out_of_room(&error) && self.is_partial => Ok(()),
+            renewed => renewed.map(|_| _ = self.separated.insert(name.to_owned())),
+        }
+    }
+
     /// Moves each entry one step: back if a file has it, else towards its removal.
     fn sweep(&mut self, section: Section, entries: &Entries<'_>) -> Result<(), Errno> {
         let Section { live, retired, .. } = section;
@@ -203,21 +263,18 @@ impl Visitor for Check<'_> {
                 let is_copy = !name.starts_with(&prefix);
                 self.found.owners += 1;
                 self.found.copies += u64::from(is_copy);
-                if self.repair && (is_copy || node.unattached_annex()?.is_some()) {
-                    let _held = share.hold(node)?;
-                    node.own_annex()?;
+                let is_meant =
+                    self.repair && (!self.is_partial || self.annexes.contains_key(&name));
+                if is_meant && (is_copy || node.unattached_annex()?.is_some()) {
+                    self.repair_annex(share, node, &name)?;
                 }
                 self.used.insert(name);
             }
             // Without a birth time the inode may be another file's by now.
-            None if super::key_of(stat).generation == 0 => {}
+            None if super::key_of(stat).generation == 0 || self.is_partial => {}
             None => {
-                let next = self
-                    .annexes
-                    .range(prefix.clone()..)
-                    .next()
-                    .map(|(name, _)| name);
-                if let Some(name) = next.filter(|name| name.starts_with(&prefix)) {
+                let names = self.annexes.range(prefix.clone()..).map(|(name, _)| name);
+                if let Some(name) = names.take_while(|name| name.starts_with(&prefix)).last() {
                     self.found.found_again += 1;
                     self.used.insert(name.clone());
                     let _held = share.hold(node)?;

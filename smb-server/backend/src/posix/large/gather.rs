@@ -19,8 +19,8 @@ pub(in crate::posix) struct Gathering<'a> {
     pub(in crate::posix) inner_roots: Vec<OwnedFd>,
     /// Today's store of the share, and through it those of the others.
     pub(in crate::posix) today: &'a LargeStore,
-    /// The moment of the snapshot; None: each file has its own.
-    pub(in crate::posix) moment: Option<SystemTime>,
+    /// The moment of the snapshot.
+    pub(in crate::posix) moment: SystemTime,
     /// Opens the root for the copies, and makes it if it is missing.
     pub(in crate::posix) target: &'a dyn Fn() -> Result<OwnedFd, Errno>,
     pub(in crate::posix) take_room: TakeRoom<'a>,
@@ -62,14 +62,8 @@ impl Gathering<'_> {
         if section == DESCRIPTORS {
             return replace(&all, name, &read_small(from)?, None).map(|()| false);
         }
-        let moment = self.moment.unwrap_or_else(SystemTime::now);
-        copy_values(
-            &from,
-            &tree::own_directory(all, name)?,
-            None,
-            self.take_room,
-        )?;
-        Ok(!is_frozen && has_changed(&from, moment)?)
+        copy_values(&from, &tree::own_directory(all, name)?, self.take_room)?;
+        Ok(!is_frozen && has_changed(&from, self.moment)?)
     }
 }
 

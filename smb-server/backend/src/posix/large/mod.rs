@@ -7,6 +7,8 @@
 mod check;
 mod gather;
 mod moves;
+mod released;
+mod renewal;
 mod search;
 mod stores;
 mod values;
@@ -29,8 +31,10 @@ use rustix::{
 use super::{own, snapshot::Supplement, stat::key_of, tree};
 use crate::own_file::OwnFile;
 
-pub use check::{LargeValues, check_large_values, has_retired_values};
+pub use check::{LargeValues, check_large_values, free_released_values, has_retired_values};
 pub(super) use gather::Gathering;
+pub use released::has_released_values;
+pub(super) use renewal::{InPlace, IsRenewed};
 pub use stores::RemovedShares;
 pub(super) use values::is_out_of_room;
 
@@ -38,7 +42,7 @@ pub(super) use values::is_out_of_room;
 pub(super) const STORE: &str = OwnFile::LargeValues.name();
 /// The attribute with the name of a file's annex.
 pub(super) const POINTER: &str = "user.holdfast.large";
-/// Retired ones were of no file at the last check, or are being removed.
+/// Retired ones were of no file at the last check.
 const ANNEXES: Section = Section {
     live: "files",
     retired: "retired",
@@ -163,35 +167,6 @@ impl LargeStore {
 
     fn shift(&self, name: &str, from: &str, to: &str) -> Result<()> {
         tree::found(fs::renameat(self.part(from)?, name, self.part(to)?, name)).map(drop)
-    }
-
-    /// Frees the annex of a deleted file. It is retired first: a check removes what a crash leaves.
-    pub(super) fn free(&self, name: &str) -> Result<()> {
-        let free_in = |root: &OwnedFd| {
-            let store = match own::directory(root, OwnFile::LargeValues).map_err(Errno::from) {
-                Err(Errno::NOENT | own::REFUSED) => return None,
-                store => store,
-            };
-            ANNEXES.open(root, name).map(|_| {
-                let store = store?;
-                let retired = tree::own_directory(&store, ANNEXES.retired)?;
-                let live = tree::own_directory(&store, ANNEXES.live)?;
-                // Another node is freeing it. On `ceph-fuse`, a lookup of the target would hang now.
-                if tree::found(tree::directory(&live, name))?.is_some()
-                    && tree::found(fs::renameat(live, name, &retired, name))?.is_none()
-                {
-                    return Ok(());
-                }
-                tree::remove(&retired, name)
-            })
-        };
-        // A writable layer frees nothing of its snapshot or its share.
-        let elsewhere = || {
-            self.supplement
-                .is_none()
-                .then(|| self.in_other_stores(free_in))?
-        };
-        free_in(&self.root).or_else(elsewhere).unwrap_or(Ok(()))
     }
 
     /// Keeps the value of a descriptor's attribute; gives the short one that stands for it. A new

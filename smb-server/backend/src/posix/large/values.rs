@@ -8,10 +8,7 @@ use rustix::fs::{self, AtFlags, OFlags, Statx};
 use rustix::io::Errno;
 
 use super::super::{errno::error, node::Node, sparse_copy, tree};
-use super::{
-    ANNEXES, BY_HASH, POINTER, create, descriptor_name, owner_prefix, random_name, read_small,
-    replace,
-};
+use super::{BY_HASH, POINTER, create, descriptor_name, owner_prefix, read_small, replace};
 use crate::{BackendError, Result, ntacl, xname};
 
 /// Most values in an annex.
@@ -67,42 +64,10 @@ impl Node {
             .filter(|name| is_last && name.starts_with(&owner_prefix(stat)))
     }
 
-    fn annex(&self) -> Result<Option<OwnedFd>> {
+    pub(super) fn annex(&self) -> Result<Option<OwnedFd>> {
         self.pointer()?.map_or(Ok(None), |name| {
             self.in_store(self.home.large.annex(&name, &self.fd))
         })
-    }
-
-    /// The annex, to be changed. A copy of a file gets a copy of the annex first.
-    pub(in crate::posix) fn own_annex(&self) -> Result<OwnedFd> {
-        let stat = self.statx()?;
-        let prefix = owner_prefix(&stat);
-        let own_name = || {
-            self.pointer()
-                .map(|name| name.filter(|name| name.starts_with(&prefix)))
-        };
-        let name = match own_name()? {
-            None => {
-                self.home.large.expire_unattached();
-                own_name()?
-            }
-            name => name,
-        };
-        let shared = match (self.annex()?, name) {
-            (Some(annex), Some(name)) => return self.finish_move(&annex, &name).map(|()| annex),
-            (other, _) => other,
-        };
-        let (name, all) = (
-            prefix + &random_name(),
-            self.in_store(self.home.large.part(ANNEXES.live))?,
-        );
-        let annex = self.in_store(tree::own_directory(&all, &name))?;
-        if let Some(shared) = shared {
-            let copied = copy_values(&shared, &annex, Some(&stat), &|_, _| Ok(()));
-            self.in_store(copied.inspect_err(|_| _ = tree::remove(&all, &name)))?;
-        }
-        self.attach(&annex, &name)?;
-        Ok(annex)
     }
 
     /// Makes a value's move between the attributes and the annex stable, even if the request is
@@ -224,7 +189,7 @@ impl Node {
         Ok(names)
     }
 
-    /// Opens a value in the annex.
+    /// Opens a value in the annex. `to_change`: the caller has given it a file of its own.
     pub(in crate::posix) fn large_value(
         &self,
         xattr: &str,
@@ -240,7 +205,10 @@ impl Node {
             return Ok(None);
         };
         match open(annex, OFlags::RDONLY)? {
-            Some(_) if to_change => open(self.own_annex()?, OFlags::RDWR),
+            Some(_) if to_change => match self.named_annex()? {
+                Some((annex, _)) => open(annex, OFlags::RDWR),
+                None => open(self.own_annex()?, OFlags::RDWR),
+            },
             found => Ok(found),
         }
     }
@@ -359,14 +327,13 @@ pub(super) type TakeRoom<'a> = &'a dyn Fn(&File, u64) -> Result<(), Errno>;
 pub(super) fn copy_values(
     from: &OwnedFd,
     to: &OwnedFd,
-    owner: Option<&Statx>,
     take_room: TakeRoom<'_>,
 ) -> Result<(), Errno> {
     for name in names_in(from)? {
         let Some(value) = tree::found(tree::open(from, &name, OFlags::RDONLY))? else {
             continue;
         };
-        let copy = create(to, &name, owner)?;
+        let copy = create(to, &name, None)?;
         sparse_copy::copy(&value.into(), &copy, &mut |bytes| take_room(&copy, bytes))?;
         fs::fsync(copy)?;
     }

@@ -1,5 +1,7 @@
 //! A snapshot as a copy of each file: a hard link to the copy before if the file is unchanged, else
 //! shared blocks, else its data. Never a link to the file itself, which is changed in place.
+//!
+//! Brings the copies of stale entries up to date. Knows nothing of when that is enough (`passes`).
 
 use std::{
     ffi::{CStr, CString},
@@ -7,7 +9,6 @@ use std::{
     io,
     os::fd::{AsFd, OwnedFd},
     sync::atomic::Ordering::Relaxed,
-    time::{Duration, UNIX_EPOCH},
 };
 
 use rustix::{
@@ -19,29 +20,26 @@ use rustix::{
 };
 
 use super::{
-    super::{large::STORE, lease, share_mounts::ShareMounts, sparse_copy, tree},
-    Layer, SnapshotJob, SnapshotMade, SnapshotProgress,
+    super::{lease, share_mounts::ShareMounts, sparse_copy, tree},
+    Layer, SnapshotJob, SnapshotProgress,
+    inventory::{Entry, Stamp, UNREADABLE, is_store},
 };
-use crate::{
-    name::MARKER,
-    posix::{
-        permissions::ORIGINAL_OWNER,
-        stat::{STATX, read_growing},
-    },
+use crate::posix::{
+    permissions::ORIGINAL_OWNER,
+    stat::{STATX, read_growing},
 };
 
 /// At a copy: the file and its last change.
 const ORIGIN: &str = "user.holdfast.origin";
-/// Copies of a file that keeps changing.
-const TRIES: usize = 3;
 const FLAWS_MAX: usize = 10;
 /// Room that is left to users: a twentieth of the file system, and this at most.
 const SPARE_BYTES_MAX: u64 = 10 << 30;
 
-struct Copier<'a> {
+pub(super) struct Copier<'a> {
     job: &'a SnapshotJob,
     progress: &'a SnapshotProgress,
-    flaws: &'a mut Vec<String>,
+    /// Fails when the copy must end.
+    go_on: &'a dyn Fn() -> Result<()>,
     /// Of the entry at hand.
     path: Vec<CString>,
     /// The copy is a writable layer: large files only get a block map.
@@ -59,67 +57,37 @@ pub(super) struct Level<'a> {
     pub(super) before: Option<&'a OwnedFd>,
 }
 
-pub(super) fn make(
-    root: &OwnedFd,
-    all: &OwnedFd,
-    job: &SnapshotJob,
-    progress: &SnapshotProgress,
-    made: &mut SnapshotMade,
-) -> io::Result<()> {
-    let to = tree::own_directory(all, &job.name)?;
-    let before = job
-        .previous
-        .as_ref()
-        .filter(|_| !job.writable)
-        .and_then(|at| tree::directory(root, at).ok());
-    let level = Level {
-        from: root,
-        to: &to,
-        before: before.as_ref(),
-    };
-    copy_tree(level, None, job, progress, made)
-}
-
-/// Copies a tree, and puts the copy on disk.
-pub(super) fn copy_tree(
-    level: Level<'_>,
-    layer: Option<&Layer>,
-    job: &SnapshotJob,
-    progress: &SnapshotProgress,
-    made: &mut SnapshotMade,
-) -> io::Result<()> {
-    let mut copier = Copier {
-        job,
-        progress,
-        flaws: &mut made.flaws,
-        path: Vec::new(),
-        layer,
-        mounts: ShareMounts::new(&level.from.try_clone()?.into()),
-        syncs_each: nix::sys::statfs::fstatfs(level.to)?.filesystem_type()
-            == nix::sys::statfs::FUSE_SUPER_MAGIC,
-    };
-    let done = copier.directory(level);
-    done.map_err(|error| io::Error::other(format!("copying /{}: {error}", copier.shown_path())))?;
-    made.bytes = Some(progress.bytes.load(Relaxed));
-    Ok(fs::syncfs(level.to)?)
-}
-
-impl Copier<'_> {
-    fn shown_path(&self) -> String {
-        let names = self.path.iter().map(|name| name.to_string_lossy());
-        names.collect::<Vec<_>>().join("/")
+impl<'a> Copier<'a> {
+    pub(super) fn new(
+        level: Level<'_>,
+        layer: Option<&'a Layer>,
+        job: &'a SnapshotJob,
+        progress: &'a SnapshotProgress,
+        go_on: &'a dyn Fn() -> Result<()>,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            job,
+            progress,
+            go_on,
+            path: Vec::new(),
+            layer,
+            mounts: ShareMounts::new(&level.from.try_clone()?.into()),
+            syncs_each: nix::sys::statfs::fstatfs(level.to)?.filesystem_type()
+                == nix::sys::statfs::FUSE_SUPER_MAGIC,
+        })
     }
 
-    fn note(&mut self, flaw: &str) {
-        let path = self.shown_path();
-        note(self.flaws, flaw, &path);
+    /// Copies the stale entries. An entry that has changed since its scan stays stale.
+    pub(super) fn run(mut self, level: Level<'_>, root: &mut Entry) -> io::Result<()> {
+        self.directory(level, root).map_err(|error| {
+            let names: Vec<_> = self.path.iter().map(|it| it.to_string_lossy()).collect();
+            io::Error::other(format!("copying /{}: {error}", names.join("/")))
+        })
     }
 
     /// The entry at hand lies in a store of large values.
     fn is_in_store(&self) -> bool {
-        self.path
-            .iter()
-            .any(|name| name.as_bytes() == STORE.as_bytes())
+        self.path.iter().any(|name| is_store(name))
     }
 
     fn sync(&self, copy: impl AsFd) -> Result<()> {
@@ -130,92 +98,104 @@ impl Copier<'_> {
         }
     }
 
-    fn directory(&mut self, level: Level<'_>) -> Result<()> {
-        let mut names = tree::names(level.from)?;
-        names.retain(|name| {
-            !name.as_bytes().starts_with(MARKER.as_bytes()) || name.as_bytes() == STORE.as_bytes()
-        });
-        // Last, so that it has all that the files point to.
-        names.sort_by_key(|name| name.as_bytes() == STORE.as_bytes());
-        for name in names {
-            if self.progress.is_cancelled.load(Relaxed) {
-                return Err(Errno::CANCELED);
-            }
-            let depth = self.path.len();
+    fn directory(&mut self, level: Level<'_>, known: &mut Entry) -> Result<()> {
+        if std::mem::replace(&mut known.has_copy, true) {
+            clear_metadata(level.to)?;
+        }
+        while let Some(name) = known.gone.pop() {
+            tree::remove(level.to, name.as_c_str())?;
+        }
+        for (name, entry) in known.entries.iter_mut().filter(|(_, it)| it.is_stale) {
+            (self.go_on)()?;
+            let (depth, is_new) = (self.path.len(), !entry.has_copy);
             self.path.push(name.clone());
-            match self.entry(level, &name) {
-                // Deleted or replaced meanwhile.
-                Ok(()) | Err(Errno::NOENT | Errno::STALE | Errno::LOOP | Errno::NOTDIR) => {}
-                Err(Errno::ACCESS | Errno::AGAIN) => self.note("left out, as it cannot be copied"),
+            match self.entry(level, name, entry) {
+                // Deleted or replaced meanwhile, or a program is asked to give up its lease.
+                Ok(())
+                | Err(Errno::NOENT | Errno::STALE | Errno::LOOP | Errno::NOTDIR | Errno::AGAIN) => {
+                }
+                // The next pass removes the part of a directory that was copied.
+                Err(Errno::ACCESS) => {
+                    (entry.flaw, entry.is_stale) = (Some(UNREADABLE), entry.has_copy);
+                }
                 Err(error) => return Err(error),
             }
             self.path.truncate(depth);
-            self.progress.files.fetch_add(1, Relaxed);
+            self.progress.files.fetch_add(is_new.into(), Relaxed);
         }
         // Last: the entries would inherit a default access list, and change the times.
-        copy_metadata(level.from, level.to, &stat_of(level.from)?, false)?;
+        let stat = stat_of(level.from)?;
+        copy_metadata(level.from, level.to, &stat, false)?;
+        known.is_stale =
+            Stamp::of(&stat) != known.stamp || known.entries.values().any(|it| it.is_stale);
         self.sync(level.to)
     }
 
-    fn entry(&mut self, level: Level<'_>, name: &CStr) -> Result<()> {
-        // The copy of a store belongs to the server, whoever owns the original.
-        if name.to_bytes() == STORE.as_bytes() {
-            tree::directory(level.from, name)?;
-        }
-        match FileType::from_raw_mode(
-            fs::statat(level.from, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode,
-        ) {
-            FileType::Directory if self.path.len() > tree::DEPTH_MAX => {
-                self.note("left out, because it is nested too deeply")
-            }
-            FileType::Directory => {
-                let from = tree::directory(level.from, name)?;
+    fn entry(&mut self, level: Level<'_>, name: &CStr, known: &mut Entry) -> Result<()> {
+        let kind = known.stamp.kind();
+        if kind == FileType::Directory && known.flaw.is_none() {
+            let from = tree::directory(level.from, name)?;
+            if !known.has_copy {
                 fs::mkdirat(level.to, name, Mode::RWXU)?;
-                let before = level
-                    .before
-                    .and_then(|before| tree::directory(before, name).ok());
-                self.directory(Level {
-                    from: &from,
-                    to: &tree::directory(level.to, name)?,
-                    before: before.as_ref(),
-                })?;
             }
-            FileType::RegularFile => self
-                .file(level, name)
-                .inspect_err(|_| _ = tree::remove(level.to, name))?,
-            FileType::Symlink => fs::symlinkat(
-                fs::readlinkat(level.from, name, Vec::new())?,
-                level.to,
-                name,
-            )?,
-            // Clients do not see these.
-            _ => {}
+            let before = (level.before).and_then(|before| tree::directory(before, name).ok());
+            let level = Level {
+                from: &from,
+                to: &tree::directory(level.to, name)?,
+                before: before.as_ref(),
+            };
+            return self.directory(level, known);
         }
+        // The old copy may be a hard link to an earlier snapshot's.
+        if std::mem::take(&mut known.has_copy) {
+            tree::remove(level.to, name)?;
+            (self.progress.bytes).fetch_sub(std::mem::take(&mut known.bytes), Relaxed);
+        }
+        let taken = self.progress.bytes.load(Relaxed);
+        let copied = match kind {
+            _ if known.flaw.is_some() => None,
+            FileType::RegularFile => {
+                let copied = self.file(level, name);
+                Some(copied.inspect_err(|_| _ = tree::remove(level.to, name))?)
+            }
+            FileType::Symlink => {
+                let target = match fs::readlinkat(level.from, name, Vec::new()) {
+                    // It is no link any more.
+                    Err(Errno::INVAL) => return Err(Errno::STALE),
+                    target => target?,
+                };
+                let stamp = Stamp::at(level.from, name)?;
+                fs::symlinkat(target, level.to, name)?;
+                Some(stamp)
+            }
+            // Clients do not see these.
+            _ => None,
+        };
+        known.bytes = self.progress.bytes.load(Relaxed) - taken;
+        known.has_copy = copied.is_some();
+        known.is_stale = copied.is_some_and(|stamp| stamp != known.stamp);
         Ok(())
     }
 
-    fn file(&mut self, level: Level<'_>, name: &CStr) -> Result<()> {
+    /// Returns the stamp that the file had before it was copied.
+    fn file(&mut self, level: Level<'_>, name: &CStr) -> Result<Stamp> {
         let from = lease::until_broken(|| tree::open(level.from, name, OFlags::RDONLY))?;
+        let stat = stat_of(&from)?;
+        let stamp = Stamp::of(&stat);
+        if stamp.kind() != FileType::RegularFile {
+            return Err(Errno::STALE);
+        }
         let mount = self.mounts.of_descriptor(&from).map_err(|_| Errno::NODEV)?;
         let from = File::from(mount.page_cache.prepare_reading(from)?);
-        let mut stat = stat_of(&from)?;
         let is_unchanged = |before: &&OwnedFd| {
             let read = |copy: OwnedFd| read_growing(|buffer| fs::fgetxattr(&copy, ORIGIN, buffer));
-            tree::open(before, name, OFlags::RDONLY).and_then(read) == Ok(origin(&stat))
+            tree::open(before, name, OFlags::RDONLY).and_then(read) == Ok(stamp.origin())
         };
         let link = |before| fs::linkat(before, name, level.to, name, AtFlags::empty()).is_ok();
         if level.before.filter(is_unchanged).is_some_and(link) {
-            return Ok(());
+            return Ok(stamp);
         }
-        let changed = UNIX_EPOCH
-            + Duration::new(
-                stat.stx_ctime.tv_sec.try_into().unwrap_or(0),
-                stat.stx_ctime.tv_nsec,
-            );
-        let is_quiet = changed
-            .elapsed()
-            .is_ok_and(|since| since >= self.job.quiet_after);
-        let (first, taken) = (origin(&stat), self.progress.bytes.load(Relaxed));
+        let is_quiet = stamp.is_older_than(self.job.quiet_after);
         let to = File::from(tree::open(
             level.to,
             name,
@@ -225,29 +205,20 @@ impl Copier<'_> {
             Some(layer) => layer.stand_in(&stat_of(&to)?, &self.path, stat.stx_size)?,
             None => false,
         };
-        for left in (0..TRIES).rev().filter(|_| !is_layered) {
+        if !is_layered {
             let uncached = mount.page_cache.uncached(&from)?.map(File::from);
-            let is_of_a_moment = mount.page_cache.keeping_direct_mode(&from, || {
+            mount.page_cache.keeping_direct_mode(&from, || {
                 sparse_copy::copy(uncached.as_ref().unwrap_or(&from), &to, &mut |bytes| {
-                    take_room(self.progress, &to, bytes)
+                    (self.go_on)().and_then(|()| take_room(self.progress, &to, bytes))
                 })
             })?;
-            let before = std::mem::replace(&mut stat, stat_of(&from)?);
-            if is_of_a_moment || origin(&before) == origin(&stat) {
-                break;
-            } else if left == 0 {
-                self.note("changed while it was copied");
-            } else {
-                fs::ftruncate(&to, 0)?;
-                self.progress.bytes.store(taken, Relaxed);
-            }
         }
         copy_metadata(&from, &to, &stat, self.is_in_store())?;
         if is_quiet && !self.job.writable {
             // Without it the file is copied again next time.
-            _ = fs::fsetxattr(&to, ORIGIN, &first, XattrFlags::empty());
+            _ = fs::fsetxattr(&to, ORIGIN, &stamp.origin(), XattrFlags::empty());
         }
-        self.sync(to)
+        self.sync(to).map(|()| stamp)
     }
 }
 
@@ -280,28 +251,13 @@ pub(super) fn stat_of(file: impl AsFd) -> Result<Statx> {
     )
 }
 
-fn origin(stat: &Statx) -> Vec<u8> {
-    let StatxTimestamp {
-        tv_sec, tv_nsec, ..
-    } = stat.stx_ctime;
-    format!(
-        "{:x}-{:x}-{tv_sec:x}.{tv_nsec:x}",
-        stat.stx_ino, stat.stx_size
-    )
-    .into_bytes()
-}
-
-pub(super) fn copy_metadata(
-    from: impl AsFd,
-    to: impl AsFd,
-    stat: &Statx,
-    is_in_store: bool,
-) -> Result<()> {
-    let list = match read_growing(|buffer| fs::flistxattr(&from, buffer)) {
+/// The names of the attributes that a copy gets. Other attributes belong to the file system, or
+/// give programs privileges.
+fn kept_attributes(file: impl AsFd) -> Result<Vec<Vec<u8>>> {
+    let list = match read_growing(|buffer| fs::flistxattr(&file, buffer)) {
         Err(Errno::OPNOTSUPP) => Vec::new(),
         list => list?,
     };
-    // Other attributes belong to the file system, or give programs privileges.
     let kept = [
         "user.",
         "security.NTACL",
@@ -311,8 +267,32 @@ pub(super) fn copy_metadata(
     let is_kept = |name: &&[u8]| {
         kept.iter().any(|start| name.starts_with(start.as_bytes())) && *name != ORIGIN.as_bytes()
     };
+    let names = list.split(|byte| *byte == 0).filter(is_kept);
+    Ok(names.map(<[u8]>::to_vec).collect())
+}
+
+/// Takes back [`copy_metadata`], so that the copy of a directory can be changed again.
+fn clear_metadata(copy: &OwnedFd) -> Result<()> {
+    // Where that is refused, the copy was not given away either.
+    _ = fs::fchown(copy, Some(rustix::process::geteuid()), None);
+    fs::fchmod(copy, Mode::RWXU)?;
+    for name in kept_attributes(copy)? {
+        match fs::fremovexattr(copy, &name[..]) {
+            Err(Errno::NODATA) => {}
+            done => done?,
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn copy_metadata(
+    from: impl AsFd,
+    to: impl AsFd,
+    stat: &Statx,
+    is_in_store: bool,
+) -> Result<()> {
     let mut has_descriptor = false;
-    for name in list.split(|byte| *byte == 0).filter(is_kept) {
+    for name in kept_attributes(&from)?.iter().map(Vec::as_slice) {
         let value = match read_growing(|buffer| fs::fgetxattr(&from, name, buffer)) {
             Err(Errno::NODATA) => continue,
             value => value?,

@@ -12,12 +12,12 @@ use crate::posix::{
 };
 
 impl PosixBackend {
-    /// Completes a snapshot that was begun at `began`. Walks it only if a store may have a value
+    /// Completes a snapshot that shows the share at `moment`. Walks it only if a store may have a value
     /// that it lacks.
     pub(super) fn supplement(
         &self,
         job: &SnapshotJob,
-        began: SystemTime,
+        moment: SystemTime,
         progress: &SnapshotProgress,
         made: &mut SnapshotMade,
     ) -> io::Result<()> {
@@ -43,7 +43,7 @@ impl PosixBackend {
         let gathering = Gathering {
             inner_roots: others.iter().filter_map(|root| inner(root)).collect(),
             today,
-            moment: (!is_copy).then_some(began),
+            moment,
             target: &|| place.make(&job.name),
             take_room: &|file, bytes| copies::take_room(progress, file, bytes),
             is_cancelled: &progress.is_cancelled,

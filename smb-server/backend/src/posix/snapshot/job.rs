@@ -3,7 +3,10 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64},
+    },
     time::Duration,
 };
 
@@ -68,6 +71,26 @@ pub struct SnapshotJob {
     pub quiet_after: Duration,
     /// A backup program is going to change it.
     pub writable: bool,
+    /// The clients that change the share while it is copied. None: there are none.
+    pub writers: Option<Arc<dyn ShareWriters>>,
+}
+
+/// The SMB clients of a share, at all nodes. All calls block.
+pub trait ShareWriters: Send + Sync + std::fmt::Debug {
+    /// Waits until the changes that are in progress now have ended.
+    ///
+    /// # Errors
+    /// A node does not confirm that.
+    fn drain(&self) -> io::Result<()>;
+
+    /// Makes new changes wait until [`Self::release`], and for [`Self::hold_max`] at most.
+    fn hold(&self);
+
+    /// Lets the changes continue.
+    fn release(&self);
+
+    /// The longest hold.
+    fn hold_max(&self) -> Duration;
 }
 
 /// How far a copy has come.

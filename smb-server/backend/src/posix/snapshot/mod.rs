@@ -5,8 +5,10 @@ mod btrfs;
 pub(super) mod cephfs;
 mod copies;
 mod gathering;
+mod inventory;
 mod job;
 mod layer;
+mod passes;
 mod supplement;
 mod zfs;
 
@@ -28,7 +30,7 @@ use super::{
 use crate::{Capabilities, OwnFile, Result};
 
 pub(super) use job::SNAPSHOTS;
-pub use job::{SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
+pub use job::{ShareWriters, SnapshotJob, SnapshotMade, SnapshotProgress, SnapshotTool};
 
 pub(super) use layer::{Layer, LayeredFile, Overlay, OverlayState};
 pub(super) use supplement::Supplement;
@@ -50,6 +52,24 @@ fn by_program(path: &Path, job: &SnapshotJob) -> io::Result<String> {
     };
     let last = last.filter(|line| line.starts_with('/'));
     last.map(str::to_owned).ok_or_else(unsaid)
+}
+
+/// Copies the share; returns the moment that the copy shows.
+fn by_copying(
+    root: &OwnedFd,
+    job: &SnapshotJob,
+    progress: &SnapshotProgress,
+    made: &mut SnapshotMade,
+) -> io::Result<SystemTime> {
+    let to = tree::own_directory(tree::own_top(root, OwnFile::Snapshots)?, &job.name)?;
+    let before = job.previous.as_ref().filter(|_| !job.writable);
+    let before = before.and_then(|at| tree::directory(root, at).ok());
+    let level = copies::Level {
+        from: root,
+        to: &to,
+        before: before.as_ref(),
+    };
+    passes::copy_tree(level, None, job, progress, made)
 }
 
 impl PosixBackend {
@@ -75,7 +95,7 @@ impl PosixBackend {
         progress: &SnapshotProgress,
     ) -> io::Result<SnapshotMade> {
         let (root, name) = (&*self.shared.root, job.name.as_str());
-        let began = SystemTime::now();
+        let mut moment = SystemTime::now();
         let mut made = SnapshotMade {
             location: format!("{SNAPSHOTS}/{name}"),
             ..SnapshotMade::default()
@@ -87,13 +107,7 @@ impl PosixBackend {
                 name,
                 job.writable,
             )?,
-            SnapshotTool::Copies => copies::make(
-                root,
-                &tree::own_top(root, OwnFile::Snapshots)?,
-                job,
-                progress,
-                &mut made,
-            )?,
+            SnapshotTool::Copies => moment = by_copying(root, job, progress, &mut made)?,
             SnapshotTool::Zfs => {
                 made.location = zfs::make(&job.directory, name)?;
                 if job.writable {
@@ -118,10 +132,10 @@ impl PosixBackend {
                 writable: false,
                 ..job.clone()
             };
-            self.supplement(&read_only, began, progress, &mut made)?;
+            self.supplement(&read_only, moment, progress, &mut made)?;
             layer::lifecycle::make_empty(root, job, &mut made)?;
         } else {
-            self.supplement(job, began, progress, &mut made)?;
+            self.supplement(job, moment, progress, &mut made)?;
         }
         Ok(made)
     }

@@ -46,6 +46,9 @@ option_table! {
         hide_files "hide-files": Vec<String> = [], PATTERNS, Files, "Hidden files";
         /// Names that clients neither see nor create, like *.exe,.DS_Store.
         veto_files "veto-files": Vec<String> = [], PATTERNS, Files, "Vetoed files";
+        /// Follow Unix links and junctions to folders. A client that deletes a folder with such a
+        /// link can then delete the files in the link's target.
+        follow_folder_links "follow-folder-links": bool = false, SWITCH, Files, "Follow links to folders";
         /// Move deleted files to the recycle bin, .recycle.
         recycle "recycle": bool = false, SWITCH, Files, "Recycle bin";
         /// Days after which files expire from the recycle bin. 0: never.

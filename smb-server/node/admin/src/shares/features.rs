@@ -79,6 +79,7 @@ stored_options! {
         Guest: features.guest;
         Hidden: features.hidden;
         HomeFolders: features.home_folders;
+        FollowFolderLinks: features.follow_folder_links;
         Recycle: features.recycle;
         DfsRoot: features.dfs_root;
         Apple: features.apple;

@@ -194,6 +194,15 @@ fn translate(
             Err(failure) => return Err(failure),
         }
     }
+    if !taken.shares.is_empty() {
+        taken.left_out.push(LeftOut {
+            share: "global".to_owned(),
+            setting: "followsymlinks".to_owned(),
+            because: "links to folders appear as empty folders, unless `holdfast share set` sets \
+                follow-folder-links=on"
+                .to_owned(),
+        });
+    }
     (taken.groups, taken.warnings) = (accounts.new_groups, accounts.warnings);
     Ok(taken)
 }

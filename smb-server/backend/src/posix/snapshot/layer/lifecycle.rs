@@ -55,7 +55,7 @@ pub(in crate::posix::snapshot) fn make(
     made: &mut SnapshotMade,
 ) -> io::Result<()> {
     use super::{FILES, Layer};
-    use crate::posix::snapshot::copies;
+    use crate::posix::snapshot::{copies, passes};
     let (directory, name) = begin(root, job, &made.location)?;
     let layer = Layer {
         maps: tree::own_directory(&directory, MAPS)?,
@@ -66,7 +66,7 @@ pub(in crate::posix::snapshot) fn make(
         to: &tree::own_directory(&directory, FILES)?,
         before: None,
     };
-    copies::copy_tree(level, Some(&layer), job, progress, made)?;
+    passes::copy_tree(level, Some(&layer), job, progress, made)?;
     made.location = format!("{SNAPSHOTS}/{name}/{FILES}");
     made.bytes = None;
     Ok(tree::sync(&layer.maps)?)

@@ -340,7 +340,7 @@ impl Backend for Overlay {
     }
 
     fn is_dir_empty(&self, path: &RelPath) -> Result<bool> {
-        Ok(self.leftovers(path)?.is_some())
+        self.has_no_entries(path)
     }
 
     fn has_symlink(&self, path: &RelPath) -> bool {

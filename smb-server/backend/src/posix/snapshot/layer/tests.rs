@@ -21,6 +21,7 @@ pub(super) fn job() -> SnapshotJob {
         name: "s".to_owned(),
         previous: None,
         quiet_after: Duration::ZERO,
+        writers: None,
         writable: true,
     }
 }

@@ -10,7 +10,7 @@ use rustix::fs;
 use smb_types::CreateDisposition;
 
 use super::file::OverlayFile;
-use super::lookup::{Item, Place, Step, directory_of, not_found};
+use super::lookup::{Item, Place, directory_of, not_found};
 use super::{CHANGED, NAME, Overlay, check_key};
 use crate::posix::errno::error;
 use crate::posix::mapped_names::path_on_disk;
@@ -152,35 +152,26 @@ impl Overlay {
         if entry.item.kind() == FileKind::File {
             return self.upper.unlink(&self.take_over(&place)?, None, stability);
         }
-        let leftovers = self.leftovers(path)?;
-        let leftovers = leftovers.ok_or(BackendError::NotEmpty { path: shown })?;
-        let at = self.take_over(&place)?;
-        // The name of a snapshot's directory is an empty placeholder; a new one holds its entries.
-        for step in leftovers.iter().filter(|_| item.origin.is_none()) {
-            let link = at.join(&step.name);
-            let link = link.map_err(|error| BackendError::from_path(error, &step.name))?;
-            self.upper.unlink(&link, None, Stability::Cached)?;
+        if !self.has_no_entries(path)? {
+            return Err(BackendError::NotEmpty { path: shown });
         }
-        self.upper.remove_dir(&at, None, stability)
+        self.upper
+            .remove_dir(&self.take_over(&place)?, None, stability)
     }
 
-    /// The entries of a directory, if all of them are links that no listing shows.
-    pub(super) fn leftovers(&self, path: &RelPath) -> Result<Option<Vec<Step>>> {
+    /// Tells whether a directory is empty. A link that no listing shows counts as an entry.
+    pub(super) fn has_no_entries(&self, path: &RelPath) -> Result<bool> {
         let chain = self.chain_to(path)?;
         let directory = chain.last().map(|step| &step.item);
         let Some(directory) = directory.filter(|item| item.kind() == FileKind::Directory) else {
             let path = path.as_str().to_owned();
             return Err(BackendError::NotADirectory { path });
         };
-        let mut leftovers = Vec::new();
         for name in self.names_of(directory)? {
-            if let Some(step) = self.look(directory, &name)? {
-                if path.is_no_follow() || self.listed(chain.clone(), step.clone())?.is_some() {
-                    return Ok(None);
-                }
-                leftovers.push(step);
+            if self.look(directory, &name)?.is_some() {
+                return Ok(false);
             }
         }
-        Ok(Some(leftovers))
+        Ok(true)
     }
 }
