@@ -35,7 +35,7 @@ fn files_on_cephfs_keep_their_hard_links_sizes_and_acls() {
     lab::require!(Need::Ceph);
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
         .args(["machines", "--exec"])
-        .arg("for it in hard_links sizes managed acls; do $LAB_SH check $it || exit; done")
+        .arg("for it in hard_links stripes sizes managed acls; do $LAB_SH check $it || exit; done")
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");

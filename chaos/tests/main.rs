@@ -37,6 +37,7 @@ mod machines;
 mod manners;
 mod members;
 mod memory_budget;
+mod missed_changes;
 mod monitoring;
 mod names;
 mod narrow_link;

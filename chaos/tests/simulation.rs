@@ -110,9 +110,9 @@ const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove 
     AdminTokenAdd AdminTokenRemove SessionClose OpenClose ClientBlock ClientUnblock ClusterSet \
     DomainSet LogonFailed LogonSucceeded SetOpenClass ClusterKeyCreate ClusterOptionSet \
     Keytab Incident Storage Journal";
-/// Commands that need a file system that hangs, or a client that loses its last channel at the
-/// moment of a break: the tests of `smb-server` cause them.
-const NOT_SIMULATED: &str = "ReclaimWaits BreakUndeliverable";
+/// Commands that need a file system that hangs, a local program, or a client that hangs or loses
+/// its last channel at the moment of a break: the tests of `smb-server` cause them.
+const NOT_SIMULATED: &str = "ReclaimWaits BreakUndeliverable Freshness";
 
 /// The simulated file system has no reparse points and no checksums, so it refuses these requests.
 /// They succeed when the same clients run against real nodes.

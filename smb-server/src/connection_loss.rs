@@ -123,6 +123,9 @@ async fn quiesce_without(server: &Server, session: &Session, hung: Option<ShareI
             session = session.session_id.0,
             "requests of a closed session are still running: a share's file system may hang"
         );
+    } else {
+        let idle = Vec::from_iter(opens.iter().filter(|open| !is_on(open, hung)));
+        crate::local_programs::record_final_times(server, session.session_id, idle).await;
     }
     crate::handle_records::record_all(server, &opens).await;
 }

@@ -141,7 +141,10 @@ fn handle(server: &Arc<Server>, event: &Event) {
         }
         Event::WritesLost { .. } => writes_lost(server, event),
         Event::HandleLost(lost) => crate::failed_writers::note_lost(server, lost),
-        Event::FileChanged { file } => notify::file_changed(server, *file),
+        Event::FileChanged { file } => {
+            notify::file_changed(server, *file);
+            crate::fs::journal::local_opens::guard(server);
+        }
         Event::ShareChanged { share } => {
             let is_gone = server.store.with_state(|state| state.share(*share).is_none());
             if is_gone { end_share(server, *share) } else { server.share_changed(*share) }
@@ -203,7 +206,7 @@ fn break_failed(
             user,
             share,
             path,
-            "a client did not answer a lease or oplock break in time: it loses its cache permission, and its late writes can overwrite newer data; `on-break-timeout=revoke` prevents that"
+            "a client did not answer a lease or oplock break in time: it loses its cache permission, and its writes fail once the file has changed, unless the share has `on-break-timeout=downgrade`; check for a hung application or host"
         ),
         BreakFailure::Revoked => tracing::warn!(
             client,

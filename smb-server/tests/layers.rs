@@ -144,7 +144,8 @@ const READING: &str = "volume probe_storage probe_again capabilities descriptor_
     flush finish metadata last_change names entry entry_by_name entry_no_follow ea_lengths_of hold \
     eas allocated_ranges extras as_any reparse_point reparse_point_of has_checksums room label \
     lock_range take_lease of next reuses_inode_numbers kernel_handle open_by_kernel_handle \
-    sync_failures inner_mount reopen file_system_id may_fold_names count_entries";
+    sync_failures inner_mount reopen file_system_id may_fold_names count_entries \
+    is_locked_by_program watch_changes";
 
 #[test]
 fn clippy_knows_every_method_that_changes_the_backend() {

@@ -22,6 +22,7 @@ mod kerberos;
 mod layers;
 mod limits;
 mod listings;
+mod local_changes;
 mod logons;
 mod memory_budget;
 mod name_races;

@@ -7,9 +7,9 @@ expect_text() { # TEXT COMMAND...
   [[ $said == *"$1"* ]] || { echo "lab: \"$1\" is not in: $said" >&2; return 1; }
 }
 
-# With libfuse 3, random write-through writes have switched to direct I/O, which marks their file.
-expect_direct_writes() { # FILE
-  at 1 "! ldd /usr/bin/ceph-fuse | grep -q libfuse3 || getfattr --absolute-names -n user.holdfast.direct $MOUNT/share/$1"
+# The cache of ceph-fuse would miss direct writes, which mark their file.
+expect_no_direct_writes() { # FILE
+  at 1 "test -f $MOUNT/share/$1 && ! getfattr --absolute-names -n user.holdfast.direct $MOUNT/share/$1 2>/dev/null"
 }
 
 # A full data pool shows in `status --check`, and ends by itself.
@@ -222,6 +222,21 @@ check_layouts() {
   [ "$(look)" = "$before" ] || { echo "lab: the rewritten file was $before and is $(look)" >&2; return 1; }
   expect_text 'already has the layout' at 2 "holdfast share restripe old $old/disk"
   at 1 "holdfast share remove old && rm $old/large"
+}
+
+# A striped file is read-only until it is rewritten, and a new file inherits no stripes.
+check_stripes() {
+  local striped=$MOUNT/share/stripes
+  at 1 "mkdir -m 777 $striped && setfattr -n ceph.dir.layout.stripe_count -v 4 $striped &&
+    echo old >$striped/old && chmod 666 $striped/old"
+  echo new >"$LAB/data"
+  expect_text NT_STATUS_MEDIA_WRITE_PROTECTED smb 2 share "put $LAB/data stripes/old"
+  expect_text old smb 2 share 'get stripes/old -'
+  smb 2 share "put $LAB/data stripes/new"
+  expect_text stripe_count=1 at 3 "getfattr -n ceph.file.layout $striped/new"
+  expect_text 'now has the layout' at 1 "holdfast share restripe share stripes/old"
+  smb 2 share "put $LAB/data stripes/old"
+  at 1 "rm -r $striped"
 }
 
 # Files that are open for writing keep their sizes when their machine loses power.

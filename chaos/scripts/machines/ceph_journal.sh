@@ -34,10 +34,18 @@ await_journal() {
   : >"$LAB/m$1/lib/node.log"
 }
 
+# A program on machine N opens a file only if its journal is empty or gone: N PATH
+reads_no_old_data() {
+  local said
+  said=$(at "$1" "exec 3<$MOUNT/share/$2 && find $MOUNT/share/.holdfast-volume.journals -type f -size +0" 2>&1) || true
+  echo "a local reader at machine $1: ${said:-current data}"
+  [[ -z $said || $said == *"not permitted"* ]]
+}
+
 # Waits until machine N has logged a phase of a file's journal, and then for a delay. Makes a fault, ends it, and prints
 # the phase that it has hit: N PATH PHASE SECONDS FAULT
 second_fault() {
-  local n=$1 end=$((SECONDS + 120)) each
+  local n=$1 end=$((SECONDS + 120)) each readers=()
   phases "$1" "$2" >/dev/null || { echo "lab: $2 has got no journal" >&2; return 1; }
   until [[ $(phases "$1" "$2") == *"$3"* ]]; do ((SECONDS < end)) && sleep 0.03 || return; done
   sleep "$4"
@@ -50,8 +58,12 @@ second_fault() {
   esac
   phases "$1" "$2" | tail -n 1
   case $5 in
-    # Samba's client gets its answer only after the merge.
-    none) smb "$n" share "allinfo $2" && phases "$1" "$2" | grep -q merged ;;
+    # Samba's client gets its answer only after the merge, and no local program gets the file before.
+    none)
+      for each in 1 2 3; do reads_no_old_data "$each" "$2" & readers+=($!); done
+      smb "$n" share "allinfo $2" && phases "$1" "$2" | grep -q merged
+      for each in "${readers[@]}"; do wait "$each"; done
+      ;;
     power-off) sleep 2 ;;
     # A process that is still exiting would not be started again.
     crash) has_ended() { ! runs "$n"; } && await "end of the node" has_ended ;;

@@ -15,8 +15,8 @@
 #   make-shrunk-file | second-fault | await-journal | await-merges | compare-freshly   see ceph_journal.sh
 #   lengthen-recovery-queue | deny-journal | end-recovery-queue   the same
 #   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image   see ceph_guest.sh
-#   check full_pool | layouts | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
-#   expect-direct-writes FILE   the same
+#   check full_pool | layouts | stripes | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
+#   expect-no-direct-writes FILE   the same
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   await-finding TEXT       waits until the status has this text
 #   await-blocked N | confirm-dead N   waits until an unfenced node blocks files; confirms its death at another node
@@ -233,7 +233,7 @@ case $verb in
   await-finding) await "finding" expect_text "$1" status 1 ;;
   await-blocked) await "blocked file" blocks_files "$1" ;;
   confirm-dead) await "confirmed death" at $(($1 % 3 + 1)) "holdfast node confirm-dead $1 --yes" ;;
-  expect-direct-writes) [ "$STORAGE" != ceph-fuse ] || expect_direct_writes "$1" ;;
+  expect-no-direct-writes) [ "$STORAGE" != ceph-fuse ] || expect_no_direct_writes "$1" ;;
   check) "check_$1" ;;
   add-plain-share) add_plain_share "$1" ;;
   all-serve) for n in 1 2 3; do await "service at node $n" serves "$n"; done ;;

@@ -259,7 +259,7 @@ impl Disks {
             let disk = Arc::new(disk.context("creating a disk")?);
             if lab.is_buffered {
                 disk.write_in_bursts().await?;
-                lab.run(&["expect-direct-writes", &disk.path]).await?;
+                lab.run(&["expect-no-direct-writes", &disk.path]).await?;
             }
             for lane in 0..lab.depth {
                 let (pause, stop) = (PAUSE_PER_DISK * count, disks.stop.clone());

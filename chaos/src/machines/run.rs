@@ -339,7 +339,11 @@ async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow:
             // Long enough for the node to be declared dead.
             lab.run(&["await-blocked", machine]).await?;
             sleep(FREEZE).await;
-            let verb = if row.fault == Fault::Freeze { "thaw" } else { "plug" };
+            let verb = if row.fault == Fault::Freeze {
+                "thaw"
+            } else {
+                "plug"
+            };
             lab.run(&[verb, machine]).await?;
             return Ok(began);
         }

@@ -200,6 +200,7 @@ impl State {
                 Ok(command::kernel_handle::record(self, handles))
             }
             Command::RecordHandle(handle) => command::handle_state::record(self, handle),
+            Command::Freshness(change) => command::freshness::apply(self, fx, change),
             Command::SetOpenClass { .. } => {
                 crate::effects::refuse(smb_types::NtStatus::NOT_SUPPORTED)
             }

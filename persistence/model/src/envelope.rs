@@ -108,6 +108,8 @@ pub enum Kind {
     NodeWatchdog = 48,
     /// `ShareServers`. Written from format level 9 on.
     ShareServers = 49,
+    /// `Freshness`. Written from format level 9 on.
+    Freshness = 50,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -116,7 +118,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 44] = [
+    pub const RECORDS: [Self; 45] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -161,6 +163,7 @@ impl Kind {
         Self::UnfencedNode,
         Self::NodeWatchdog,
         Self::ShareServers,
+        Self::Freshness,
     ];
 }
 

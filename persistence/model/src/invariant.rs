@@ -40,6 +40,11 @@ impl State {
             self.handle_states.keys().all(|id| self.open(*id).is_some()),
             "a handle state of no open",
         )?;
+        let has_open = |id| self.open(id).is_some();
+        ensure(
+            self.freshness.keys().copied().all(has_open),
+            "the freshness of no open",
+        )?;
         check_addresses(self)?;
         self.check_shadow_sets()?;
         check_indexes(self)

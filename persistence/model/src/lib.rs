@@ -29,6 +29,7 @@ pub mod upgrade;
 pub use class::Class;
 pub use command::cached_writes::WritesReport;
 pub use command::configure::ConfigCommand;
+pub use command::freshness::{BeforeChange, ChangeOf, FreshnessCommand};
 pub use command::incident::IncidentCommand;
 pub use command::share_definition::{ShareConfig, ShareDefinition};
 pub use command::storage::StorageCommand;

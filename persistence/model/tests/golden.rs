@@ -376,6 +376,8 @@ fn commands_and_records_are_read_and_written() {
     kinds.extend(codec::Kind::LateWriter as u8..=codec::Kind::NodeWatchdog as u8);
     // And `share_servers.rs`.
     kinds.insert(codec::Kind::ShareServers as u8);
+    // And `freshness.rs`.
+    kinds.insert(codec::Kind::Freshness as u8);
     // And `fence.rs`.
     kinds.extend(
         [

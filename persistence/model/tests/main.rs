@@ -20,6 +20,7 @@ mod domain;
 mod fence;
 mod files;
 mod flush;
+mod freshness;
 mod fuzz;
 mod golden;
 mod handle_state;

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use crate::{BackendError, KernelLease, Range, Result};
+use crate::{BackendError, ChangeQueue, KernelLease, Range, Result, WatchId};
 
 /// Of an open file or directory.
 pub trait FileExtras {
@@ -47,6 +47,16 @@ pub trait FileExtras {
     /// file description is in the way, and nothing has changed.
     fn lock_range(&self, _range: Range, _mode: RangeMode) -> Result<bool> {
         Ok(true)
+    }
+
+    /// Tells whether another program on this machine is known to keep a range from this mode.
+    fn is_locked_by_program(&self, _range: Range, _mode: RangeMode) -> bool {
+        false
+    }
+
+    /// Has a queue report the changes of this file. None: no other process can change it.
+    fn watch_changes(&self, _queue: &ChangeQueue) -> Result<Option<WatchId>> {
+        Ok(None)
     }
 
     /// Takes a kernel lease, a write lease first if `exclusive`. It ends when the result is dropped.

@@ -56,6 +56,7 @@ pub use meta::{FileKind, Metadata, SetBasic, StorageProbe, VolumeInfo};
 pub use own_file::{OwnFile, UntrustedFile};
 pub use parallel::{allows_further_threads, forbid_further_threads};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
+pub use posix::OpenGuard;
 pub use posix::{AclPass, AclSample, AclSupport, AclTally, UserAcls, convert_acls, sample_acls};
 pub use posix::{
     CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LargeValues, MountPoints,
@@ -70,6 +71,7 @@ pub use posix::{
 pub use posix::{
     CephDaemon, CephLayout, CephPool, CephSpace, ceph_snapshot_directory, set_managed_layout,
 };
+pub use posix::{ChangeQueue, ChangeWaiter, QueuedChange, WatchId, is_striped_writer};
 pub use posix::{DirectoryStriping, Rewrite, ShareMount, Striping, stripe_directory};
 pub use posix::{
     FileSystem, WaitForRecovery, expect_blocked, forget_blocked, set_former_share_roots,

@@ -137,6 +137,18 @@ impl Unproven {
         &self.path
     }
 
+    /// Refuses a striped CephFS file that is open for writing. Blocks.
+    ///
+    /// # Errors
+    /// `ReadOnly`; its layout cannot be read.
+    pub(crate) fn unless_striped(self) -> Result<Self, BackendError> {
+        if !smb_backend::is_striped_writer(&*self.file)? {
+            return Ok(self);
+        }
+        let path = self.path.to_string();
+        Err(BackendError::ReadOnly { path })
+    }
+
     /// A file that was just met, opened for its data. None: [`Names::open`] has to do that.
     pub(crate) fn reopen(self, want: Want) -> Option<Self> {
         let is_current = self.path.snapshot().is_none();

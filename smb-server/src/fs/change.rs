@@ -26,6 +26,7 @@ use super::{
 use crate::{
     blocking::{blocking, waiting},
     error::Refusal,
+    local_programs::begin_change,
     notify::{self, NamedChange},
     state::{Open, Server, Share},
     store::{IoGuard, StoreExt as _},
@@ -332,8 +333,8 @@ impl<'a> Change<'a> {
         work: impl FnOnce(&Arc<dyn BackendFile>) -> Result<R, Refusal>,
     ) -> Result<R, Refusal> {
         let [entered, _naming] = std::mem::take(&mut self.guards);
-        let (open, file, store) = (self.open, self.file()?, &caller.server().store);
-        let _access = entered.unwrap_or_else(|| store.begin_io(open.file, open.open_id));
+        let (open, file, server) = (self.open, self.file()?, caller.server());
+        let _access = entered.unwrap_or_else(|| begin_change(server, open.file, open.open_id));
         conflicts::check_still_owned(caller, open)?;
         let before = self.before_call(&**file, Stability::Cached);
         let result = blocking(|| match self.duties().effect {

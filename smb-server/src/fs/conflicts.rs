@@ -1,14 +1,19 @@
 //! Conflicts of an operation with other clients: their byte-range locks and caches, and whether this
 //! node still owns the open.
 
-use persistence_model::{Command, FileKey, IoKind, OpenId, State};
+use std::sync::atomic::Ordering;
+
+use persistence_model::{
+    BeforeChange, ChangeOf, Command, FileKey, FreshnessCommand, IoKind, OpenId, State,
+};
 use smb_backend::Range;
 use smb_types::NtStatus;
 
 use super::{Caller, wait::propose_and_wait};
 use crate::{
     error::{Refusal, check_outcome},
-    state::Open,
+    local_programs,
+    state::{Open, Server},
     store::{IoGuard, StoreExt as _},
 };
 
@@ -24,6 +29,7 @@ const BREAK_ROUNDS_MAX: u32 = 100;
 ///
 /// # Errors
 /// FILE_LOCK_CONFLICT; FILE_CLOSED when the open is gone; what waiting can end with;
+/// FILE_INVALID for a change through a handle whose cache is stale;
 /// FILE_NOT_AVAILABLE when others begin to cache faster than they can be told.
 // MS-SMB2 3.3.5.12, 3.3.5.13; MS-FSA 2.1.4.10, 2.1.4.12
 pub(crate) async fn check_conflicts(
@@ -33,15 +39,32 @@ pub(crate) async fn check_conflicts(
     range: Option<Range>,
 ) -> Result<IoGuard, Refusal> {
     let write = !matches!(kind, IoKind::Read);
+    let changes = matches!(kind, IoKind::Write | IoKind::SetSize | IoKind::ZeroData);
     for _ in 0..BREAK_ROUNDS_MAX {
-        let (guard, cached) = begin_unlocked(caller, open, |state| {
+        let (guard, (cached, before)) = begin_unlocked(caller, open, |state| {
             let is_locked = range.is_some_and(|range| is_locked(state, open, range, write));
-            (!is_locked).then(|| state.must_break_for(&open.file, open.open_id, kind))
+            (!is_locked).then(|| {
+                let before = changes.then(|| state.before_change(open.open_id, ChangeOf::Data));
+                (state.must_break_for(&open.file, open.open_id, kind), before)
+            })
         })
         .await?;
+        let is_due = before.map_or(Ok(false), |before| is_announcement_due(open, before))?;
+        if is_due {
+            drop(guard);
+            Box::pin(announce_change(caller, open, ChangeOf::Data)).await?;
+            continue;
+        }
         if !cached {
             check_still_owned(caller, open)?;
-            return Ok(guard);
+            match changes.then_some(caller.server()) {
+                None => return Ok(guard),
+                Some(server) => match clear_of_programs(server, open, guard) {
+                    Some(guard) => return Ok(guard),
+                    None => local_programs::report_changes(server, open.file).await?,
+                },
+            };
+            continue;
         }
         drop(guard);
         let (file, by_open) = (open.file, Some(open.open_id));
@@ -64,6 +87,54 @@ pub(crate) async fn check_conflicts(
         NtStatus::FILE_NOT_AVAILABLE,
         "others begin to cache the file faster than they can be told not to",
     ))
+}
+
+const STALE_CACHE: Refusal = Refusal::new(
+    NtStatus::FILE_INVALID,
+    "the file has changed since the handle's client cached it",
+);
+
+fn is_announcement_due(open: &Open, before: BeforeChange) -> Result<bool, Refusal> {
+    match before {
+        BeforeChange::Nothing => Ok(false),
+        BeforeChange::ProposeOnce => {
+            Ok(!(open.optional().has_awaited_stale_writes).load(Ordering::Acquire))
+        }
+        BeforeChange::Propose => Ok(true),
+        BeforeChange::Refuse => Err(STALE_CACHE),
+    }
+}
+
+/// Reports a change to the records before it is made, and waits for the writes in progress.
+async fn announce_change(caller: &dyn Caller, open: &Open, of: ChangeOf) -> Result<(), Refusal> {
+    let command = Command::Freshness(FreshnessCommand::Change(open.open_id, of));
+    check_outcome(&caller.server().propose(command).await?)?;
+    (open.optional().has_awaited_stale_writes).fetch_or(of == ChangeOf::Data, Ordering::AcqRel);
+    Ok(())
+}
+
+/// Keeps a new write time from being taken for the work of a local program at a reclaim.
+///
+/// # Errors
+/// The records do not answer.
+pub(super) async fn before_times(caller: &dyn Caller, open: &Open) -> Result<(), Refusal> {
+    let store = &caller.server().store;
+    match store.with_state(|state| state.before_change(open.open_id, ChangeOf::Times)) {
+        BeforeChange::Nothing => Ok(()),
+        _ => Box::pin(announce_change(caller, open, ChangeOf::Times)).await,
+    }
+}
+
+/// None: a local program has changed the file. Another task may have reported that since the
+/// records were read, so they are read again.
+fn clear_of_programs(server: &Server, open: &Open, access: IoGuard) -> Option<IoGuard> {
+    let (access, is_changed) = local_programs::as_own(server, open.file, access);
+    let is_held_up = |state: &State| {
+        let before = state.before_change(open.open_id, ChangeOf::Data);
+        matches!(before, BeforeChange::Propose | BeforeChange::Refuse)
+    };
+    let is_reported = open.watched.get().is_some() && server.store.with_state(is_held_up);
+    (!is_changed && !is_reported).then_some(access)
 }
 
 const LOCK_CONFLICT: Refusal = Refusal::new(

@@ -50,7 +50,8 @@ pub(crate) async fn set_basic(
     info: &FileBasicInformation,
 ) -> Result<(), Refusal> {
     let mut change = Change::begin(caller, open, FileOp::SetBasic)?;
-    let result = change_basic(caller, &mut change, info);
+    let cleared = super::conflicts::before_times(caller, open).await;
+    let result = cleared.and_then(|()| change_basic(caller, &mut change, info));
     change.finish(caller, result).await
 }
 

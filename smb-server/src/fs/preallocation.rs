@@ -30,7 +30,7 @@ pub(crate) fn give_back(server: &Server, open: &Arc<Open>) {
     }
     // Before the records are looked at: an open that they do not show yet is not answered before
     // this is done.
-    let _guard = server.store.begin_io(open.file, open.open_id);
+    let _guard = crate::local_programs::begin_change(server, open.file, open.open_id);
     // Without the lease, another node may have the handle, and be appending.
     if !server.store.lease_valid() {
         return;

@@ -14,7 +14,7 @@ use super::{LeasedDescriptor, others_on_descriptor};
 use crate::{
     blocking::blocking,
     error::Refusal,
-    state::{Open, Server},
+    state::{Open, Server, Share},
     store::StoreExt as _,
 };
 
@@ -63,16 +63,27 @@ fn modes(range: Range, locks: &[ByteRangeLock]) -> Vec<(Range, RangeMode)> {
     parts
 }
 
-/// Gives a range the modes of the recorded locks of these opens, and of `more`. False: a program
-/// holds a part.
+/// Who keeps a range from being locked in the kernel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LockHolder {
+    /// A program on this machine.
+    Program,
+    /// Another client, or what a failed node may have left: the records decide.
+    Client,
+    /// A program elsewhere, one that the kernel does not name, or a request in progress.
+    Unknown,
+}
+
+/// Gives a range the modes of the recorded locks of these opens, and of `more`. Some: that stopped
+/// at a part that is taken.
 fn mirror(
     server: &Server,
-    (opens, file): (&[OpenId], &dyn BackendFile),
+    (share, opens, file): (&Share, &[OpenId], &dyn BackendFile),
     range: Range,
     more: &[ByteRangeLock],
-) -> Result<bool, BackendError> {
+) -> Result<Option<LockHolder>, BackendError> {
     let Some(extras) = file.extras() else {
-        return Ok(true);
+        return Ok(None);
     };
     let mut locks = more.to_vec();
     server.store.with_state(|state| {
@@ -82,11 +93,18 @@ fn mirror(
     });
     blocking(|| {
         for (part, mode) in modes(range, &locks) {
-            if !extras.lock_range(part, mode)? {
-                return Ok(false);
+            match extras.lock_range(part, mode) {
+                Ok(true) => {}
+                Ok(false) if extras.is_locked_by_program(part, mode) => {
+                    return Ok(Some(LockHolder::Program));
+                }
+                Ok(false) => return Ok(Some(LockHolder::Unknown)),
+                // No program has locks there either.
+                Err(BackendError::NotSupported { .. }) if !share.features().shared_use => break,
+                Err(error) => return Err(error),
             }
         }
-        Ok(true)
+        Ok(None)
     })
 }
 
@@ -101,10 +119,11 @@ pub(crate) struct KernelLocks<'a> {
 impl<'a> KernelLocks<'a> {
     /// Tells whether the locks of an open are mirrored.
     pub(crate) fn are_used(open: &Open) -> bool {
-        let had_some = open
-            .optional_if_used()
-            .is_some_and(|state| state.has_kernel_locks.load(Ordering::Acquire));
-        open.stream.is_none() && (had_some || open.tree.share.features().shared_use)
+        let has_extras = || open.file_with(LOCKS).is_ok_and(|it| it.extras().is_some());
+        open.stream.is_none()
+            && (had_some(open)
+                || open.tree.share.features().shared_use
+                || (!open.is_directory && has_extras()))
     }
 
     /// Waits for the open's turn.
@@ -120,7 +139,7 @@ impl<'a> KernelLocks<'a> {
         })
     }
 
-    /// Gives these ranges the modes of the records and of `more`. False: a program holds a part.
+    /// Gives these ranges the modes of the records and of `more`. Some: a part is taken.
     ///
     /// # Errors
     /// The file system has no locks, or does not answer.
@@ -128,9 +147,10 @@ impl<'a> KernelLocks<'a> {
         &self,
         ranges: &[(u64, u64)],
         more: &[ByteRangeLock],
-    ) -> Result<bool, Refusal> {
-        let Some(io) = &self.open.tree.share.io else {
-            return Ok(true);
+    ) -> Result<Option<LockHolder>, Refusal> {
+        let share = &*self.open.tree.share;
+        let Some(io) = &share.io else {
+            return Ok(None);
         };
         let slot = tokio::time::timeout(self.server.config.share_wait, io.slot()).await;
         let _slot = slot.map_err(|_| {
@@ -142,27 +162,23 @@ impl<'a> KernelLocks<'a> {
         let mut opens = ids_of_others(self.open);
         opens.push(self.open.open_id);
         for &(offset, length) in ranges {
-            if !mirror(
-                self.server,
-                (&opens, &**self.file),
-                Range { offset, length },
-                more,
-            )? {
-                return Ok(false);
+            let (own, range) = ((share, &*opens, &**self.file), Range { offset, length });
+            match mirror(self.server, own, range, more)? {
+                Some(LockHolder::Unknown) if self.is_for_records(more) => {
+                    return Ok(Some(LockHolder::Client));
+                }
+                Some(holder) => return Ok(Some(holder)),
+                None => {}
             }
         }
-        Ok(true)
+        Ok(None)
     }
 
-    /// After the kernel has refused locks: tells whether the LOCK of another open, at any node, may
-    /// have taken a range that it has not recorded yet, or not yet freed one that it has unlocked.
-    pub(crate) fn may_be_in_progress(&self, wanted: &[ByteRangeLock]) -> bool {
+    /// Tells whether another open has one of these ranges. Without `shared-use` a failed node counts
+    /// too: the storage can keep its locks for minutes, and its clients must not wait for that.
+    fn is_for_records(&self, wanted: &[ByteRangeLock]) -> bool {
+        let is_shared = self.open.tree.share.features().shared_use;
         self.server.store.with_state(|state| {
-            let opens = state
-                .file(&self.open.file)
-                .into_iter()
-                .flat_map(|file| file.opens.iter());
-            let mut others = opens.filter(|id| **id != self.open.open_id).peekable();
             let refuses = |other: &OpenId, new: &ByteRangeLock| {
                 let conflicts = |held: &ByteRangeLock| {
                     (held.exclusive || new.exclusive) && held.overlaps(new.offset, new.length)
@@ -171,10 +187,27 @@ impl<'a> KernelLocks<'a> {
                     .locks_near(*other, new.offset, new.length)
                     .any(conflicts)
             };
-            others.peek().is_some()
-                && !others.any(|other| wanted.iter().any(|new| refuses(other, new)))
+            let opens = state.file(&self.open.file).into_iter();
+            let opens = opens.flat_map(|file| file.opens.iter());
+            let mut others = opens.filter(|id| **id != self.open.open_id);
+            others.any(|other| wanted.iter().any(|new| refuses(other, new)))
+                || (!is_shared && state.nodes().any(|node| !node.is_live()))
         })
     }
+}
+
+fn had_some(open: &Open) -> bool {
+    (open.optional_if_used()).is_some_and(|state| state.has_kernel_locks.load(Ordering::Acquire))
+}
+
+/// Takes all recorded locks of an open in the kernel, or notes that some are still missing.
+pub(super) async fn take_missing(server: &Server, open: &Open) {
+    let is_taken = match KernelLocks::begin(server, open).await {
+        Ok(kernel) => kernel.set(&[(WHOLE.offset, WHOLE.length)], &[]).await == Ok(None),
+        Err(_) => false,
+    };
+    let lacks_some = &open.optional().lacks_kernel_locks;
+    lacks_some.fetch_or(!is_taken, Ordering::AcqRel);
 }
 
 fn turn_of(open: &Open) -> &tokio::sync::Mutex<()> {
@@ -185,32 +218,34 @@ fn ids_of_others(open: &Open) -> Vec<OpenId> {
     (others_on_descriptor(open).iter().map(|it| it.open_id)).collect()
 }
 
-/// Takes the locks of a disconnected handle in the kernel, through its new descriptor.
+/// Takes the locks of a disconnected handle in the kernel, through its new descriptor. False: a
+/// program on this machine has taken one of them.
 ///
 /// # Errors
-/// FILE_NOT_AVAILABLE while a program holds one of the ranges: the client tries again.
+/// With `shared-use`, FILE_NOT_AVAILABLE while the holder of a range is unknown: the client tries
+/// again.
 pub(crate) fn restore_locks(
     server: &Server,
-    open: OpenId,
+    (share, open): (&Share, OpenId),
     file: &dyn BackendFile,
-) -> Result<(), Refusal> {
-    let has_none = server.store.with_state(|state| state.lock_count(open) == 0);
-    if has_none || mirror(server, (&[open], file), WHOLE, &[])? {
-        return Ok(());
+) -> Result<bool, Refusal> {
+    if server.store.with_state(|state| state.lock_count(open) == 0) {
+        return Ok(true);
     }
-    Err(Refusal::new(
-        NtStatus::FILE_NOT_AVAILABLE,
-        "a local program has locked a range of the handle",
-    ))
+    match mirror(server, (share, &[open], file), WHOLE, &[])? {
+        Some(LockHolder::Program) => Ok(false),
+        Some(_) if share.features().shared_use => Err(Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "a range of the handle is locked in the kernel",
+        )),
+        _ => Ok(true),
+    }
 }
 
 /// Frees the locks of an open that closes. Its descriptor may outlive the response.
 pub(crate) async fn release(server: &Server, open: &Open) {
-    let (true, Some(io), Ok(file)) = (
-        KernelLocks::are_used(open),
-        &open.tree.share.io,
-        open.file_with(LOCKS),
-    ) else {
+    let (true, Some(io), Ok(file)) = (had_some(open), &open.tree.share.io, open.file_with(LOCKS))
+    else {
         return;
     };
     let turn = async {
@@ -222,7 +257,8 @@ pub(crate) async fn release(server: &Server, open: &Open) {
     };
     if let Ok(_turn) = tokio::time::timeout(server.config.share_wait, turn).await {
         // What stays goes with the descriptor.
-        _ = mirror(server, (&ids_of_others(open), &**file), WHOLE, &[]);
+        let others = ids_of_others(open);
+        _ = mirror(server, (&open.tree.share, &others, &**file), WHOLE, &[]);
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::OptionFuture;
 use persistence_model::{ByteRangeLock, Command, LockSequence, Outcome};
 use smb_proto::message::{
     lock::{LockElement, LockFlags, LockRequest, LockResponse},
@@ -17,15 +18,15 @@ use super::RequestContext;
 use crate::{
     error::Refusal,
     fs::wait::propose_and_wait,
-    local_programs::KernelLocks,
+    local_programs::{self, KernelLocks, LockHolder},
     send::Response,
-    state::{Open, SessionState},
+    state::{Open, SessionState, Wait},
 };
 
 /// Highest index of the lock sequence array.
 const SEQUENCE_INDEX_MAX: u32 = 64;
 
-/// The first and the longest pause of a lock that waits on a share with `shared-use`.
+/// The first and the longest pause of a lock that waits for a lock in the kernel.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(250));
 /// How long a kernel lock that the records do not show may be that of another client's request.
 const UNRECORDED_MAX: Duration = Duration::from_secs(1);
@@ -178,48 +179,74 @@ async fn lock_beside_programs(
     fail_immediately: bool,
     sequence: Option<LockSequence>,
 ) -> Result<(), Refusal> {
-    let ranges: Vec<_> = elements
-        .iter()
-        .map(|lock| (lock.offset, lock.length))
-        .collect();
-    let (server, (mut pause, longest)) = (Arc::clone(&ctx.server), RETRY_PAUSES);
-    let until = tokio::time::Instant::now() + UNRECORDED_MAX;
+    let (server, (shortest, longest)) = (Arc::clone(&ctx.server), RETRY_PAUSES);
+    let (until, mut pause) = (tokio::time::Instant::now() + UNRECORDED_MAX, shortest);
+    let mut changes = (!fail_immediately).then(|| server.file_watches.watch(open.file));
+    let mut listed = None;
     loop {
-        let kernel = KernelLocks::begin(&server, open).await?;
-        let taken = kernel.set(&ranges, &elements).await;
+        let (result, holder) = try_lock(ctx, open, &elements, sequence).await?;
         // Such a lock does not stop a WRITE, and may yet be refused itself.
-        let is_undecided = matches!(taken, Ok(false))
-            && tokio::time::Instant::now() < until
-            && kernel.may_be_in_progress(&elements);
-        let result = match taken {
-            Ok(true) => propose_lock(ctx, open, elements.clone(), true, sequence).await,
-            Ok(false) => Err(Refusal::new(
-                NtStatus::LOCK_NOT_GRANTED,
-                "the range is locked in the kernel",
-            )),
-            Err(refusal) => Err(refusal),
-        };
-        // A POSIX lock may have weakened an older one.
-        if result.is_err() || open.is_posix() {
-            _ = kernel.set(&ranges, &[]).await;
-        }
-        drop(kernel);
-        if (fail_immediately && !is_undecided)
-            || !result
-                .as_ref()
-                .is_err_and(|refusal| refusal.status == NtStatus::LOCK_NOT_GRANTED)
-        {
+        let is_undecided =
+            holder == Some(LockHolder::Unknown) && tokio::time::Instant::now() < until;
+        let is_refused = (result.as_ref()).is_err_and(|it| it.status == NtStatus::LOCK_NOT_GRANTED);
+        if !is_refused || (fail_immediately && !is_undecided) {
             return result;
         }
         if !fail_immediately {
+            listed.get_or_insert_with(|| {
+                server.waits.enter(Wait {
+                    file: open.file,
+                    session: Some(open.session_id),
+                    command: ctx.header.command.name(),
+                    since: server.clock.instant(),
+                })
+            });
             ctx.go_async().await?;
         }
+        let changed = OptionFuture::from(changes.as_mut().map(|it| it.changed()));
+        let is_in_kernel = matches!(holder, Some(LockHolder::Program | LockHolder::Unknown));
         tokio::select! {
-            () = ctx.request.cancel.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
+            biased;
             () = open.ended.cancelled() => return Err(Refusal::new(NtStatus::RANGE_NOT_LOCKED, "closed while it waited")),
-            () = tokio::time::sleep(pause) => pause = (2 * pause).min(longest),
+            () = ctx.request.cancel.cancelled() => return Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
+            Some(()) = changed => pause = shortest,
+            () = tokio::time::sleep(pause), if is_in_kernel => pause = (2 * pause).min(longest),
         }
     }
+}
+
+/// One try, and who had a range in the kernel.
+async fn try_lock(
+    ctx: &mut RequestContext,
+    open: &Arc<Open>,
+    elements: &[ByteRangeLock],
+    sequence: Option<LockSequence>,
+) -> Result<(Result<(), Refusal>, Option<LockHolder>), Refusal> {
+    let ranges = Vec::from_iter(elements.iter().map(|lock| (lock.offset, lock.length)));
+    let server = Arc::clone(&ctx.server);
+    let kernel = KernelLocks::begin(&server, open).await?;
+    let holder = kernel.set(&ranges, elements).await;
+    let result = match holder.clone() {
+        Ok(None | Some(LockHolder::Client)) => {
+            propose_lock(ctx, open, elements.to_vec(), true, sequence).await
+        }
+        Ok(Some(_)) => Err(Refusal::new(
+            NtStatus::LOCK_NOT_GRANTED,
+            "the range is locked in the kernel",
+        )),
+        Err(refusal) => Err(refusal),
+    };
+    let holder = holder.unwrap_or_default();
+    // A POSIX lock may have weakened an older one.
+    if result.is_err() || open.is_posix() {
+        _ = kernel.set(&ranges, &[]).await;
+    }
+    if result.is_ok() {
+        let lacks_some = &open.optional().lacks_kernel_locks;
+        lacks_some.fetch_or(holder.is_some(), Ordering::AcqRel);
+        local_programs::after_lock(&server, open);
+    }
+    Ok((result, holder))
 }
 
 async fn propose_lock(

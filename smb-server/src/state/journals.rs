@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock, atomic::AtomicU64},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64},
+    },
 };
 
 use parking_lot::Mutex;
@@ -33,6 +36,10 @@ pub(crate) struct LocalJournals {
     pub(crate) started: AtomicU64,
     /// A request has begun to wait for a journal, which may have no holder.
     pub(crate) awaited: Notify,
+    /// A task keeps local programs from the files that have journals.
+    pub(crate) is_guarded: AtomicBool,
+    /// Wakes that task.
+    pub(crate) begun: Notify,
     /// The node stops serving.
     pub(crate) stop: CancellationToken,
 }
@@ -46,6 +53,8 @@ impl Default for LocalJournals {
             urgent: Arc::new(Semaphore::new(URGENT_MAX)),
             started: AtomicU64::new(0),
             awaited: Notify::new(),
+            is_guarded: AtomicBool::new(false),
+            begun: Notify::new(),
             stop: CancellationToken::new(),
         }
     }

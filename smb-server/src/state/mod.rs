@@ -16,6 +16,7 @@ pub mod handle_losses;
 pub(crate) mod journals;
 pub(crate) mod junction;
 pub(crate) mod kernel_handle_queue;
+pub(crate) mod local_changes;
 mod loose_patterns;
 mod lost_writers;
 pub(crate) mod memory_budget;

@@ -158,6 +158,8 @@ pub struct Open {
     pub(crate) known_size: AtomicU64,
     /// Made at its first READ or WRITE.
     pub(crate) traffic: OnceLock<Arc<HandleTraffic>>,
+    /// Keeps its file watched for changes by local programs.
+    pub(crate) watched: OnceLock<Box<super::local_changes::WatchedFile>>,
     /// What only opens on shares with certain options need; made at its first use.
     optional: OnceLock<Box<OptionalState>>,
 }
@@ -269,6 +271,7 @@ impl Open {
             deferred_change_time: Mutex::new(None),
             known_size: AtomicU64::new(0),
             traffic: OnceLock::new(),
+            watched: OnceLock::new(),
             optional: OnceLock::new(),
         }
     }
@@ -317,6 +320,7 @@ impl Open {
             deferred_change_time: Mutex::new(*self.deferred_change_time.lock()),
             known_size: AtomicU64::new(0),
             traffic: OnceLock::new(),
+            watched: OnceLock::new(),
             optional: (self.optional.get()).map_or_else(OnceLock::new, |it| it.renamed().into()),
             ..*self
         }

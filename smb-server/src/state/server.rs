@@ -96,6 +96,8 @@ pub struct Server {
     /// Reports which opens have unsynced writes.
     pub(crate) reporter: crate::cached_writes::Reporter,
     pub(crate) kernel_handles: Mutex<KernelHandleQueue>,
+    /// The files that are watched for changes by local programs.
+    pub(crate) local_changes: super::local_changes::LocalChanges,
     pub(crate) journals: super::journals::LocalJournals,
     /// Breaks on their way to clients of this node.
     pub pending_breaks: Arc<PendingBreaks>,
@@ -192,6 +194,7 @@ impl Server {
             backup_marks: BackupMarks::default(),
             reporter: Default::default(),
             kernel_handles: Mutex::default(),
+            local_changes: Default::default(),
             journals: Default::default(),
             pending_breaks: Arc::default(),
             failed_logons: Arc::clone(&config.failed_logons),

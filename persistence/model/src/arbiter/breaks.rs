@@ -6,7 +6,7 @@ use smb_types::{LeaseState, OplockLevel};
 
 use crate::arbiter::close;
 use crate::class::Class;
-use crate::command::IoKind;
+use crate::command::{IoKind, freshness};
 use crate::effects::Effects;
 use crate::event::{BreakFailure, Event};
 use crate::id::{FileKey, LeaseId, LogTime, NodeId, OpenId};
@@ -345,6 +345,8 @@ pub(crate) fn lease_undeliverable(
         };
         if !kept {
             close::take(state, fx, open);
+        } else if !new.contains(LeaseState::WRITE) {
+            freshness::unacknowledged(state, open);
         }
     }
     state.edit_lease(file, id, |l| complete_break(l, new));
@@ -404,6 +406,8 @@ fn unanswered(state: &mut State, fx: &mut Effects, opens: &[OpenId]) -> bool {
     );
     if revokes {
         opens.iter().for_each(|open| close::take(state, fx, *open));
+    } else {
+        (opens.iter()).for_each(|open| freshness::unacknowledged(state, *open));
     }
     revokes
 }
@@ -490,6 +494,7 @@ pub(crate) fn break_oplock(
                 return Broken::Pending;
             }
             _ => {
+                freshness::unacknowledged(state, id);
                 state.edit_open(id, |o| {
                     o.oplock = Oplock {
                         level: new,

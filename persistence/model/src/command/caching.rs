@@ -3,7 +3,7 @@
 use smb_types::{ClientGuid, LeaseKey, LeaseState, NtStatus, OplockLevel};
 
 use crate::arbiter::{breaks, close};
-use crate::command::{BreakTarget, IoKind};
+use crate::command::{BreakTarget, IoKind, freshness};
 use crate::effects::{CommandResult, Effects, owned, refuse, reject};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, LeaseId, OpenId};
@@ -64,6 +64,7 @@ pub(crate) fn lease_ack(
     };
     let wanted = lease.break_wanted;
     state.edit_lease(file, id, |l| breaks::complete_break(l, kept));
+    freshness::acknowledged(state, file, (None, Some(id)));
     fx.changed(file);
     breaks::follow_up(state, fx, file, id, wanted);
     Ok(Outcome::LeaseAcked { state: kept })
@@ -102,6 +103,9 @@ pub(crate) fn oplock_ack(
             ..Oplock::default()
         }
     });
+    if let Some(file) = open.file {
+        freshness::acknowledged(state, file, (Some(id), None));
+    }
     if !valid {
         return refuse(NtStatus::INVALID_OPLOCK_PROTOCOL);
     }
@@ -146,6 +150,7 @@ pub(crate) fn undeliverable(
             match open.durability {
                 Durability::None | Durability::V1 | Durability::V2 => close::take(state, fx, id),
                 Durability::Resilient => {
+                    freshness::unacknowledged(state, id);
                     state.edit_open(id, |o| {
                         o.oplock = Oplock {
                             level,

@@ -115,6 +115,7 @@ impl Command {
             Self::ReportWrites(reports) => super::cached_writes::class(reports),
             Self::RecordKernelHandles(handles) => super::kernel_handle::class(state, handles),
             Self::RecordHandle(handle) => super::handle_state::class(state, handle),
+            Self::Freshness(change) => change.class(),
             Self::SetOpenClass { .. } => Class::Volatile,
             // A delete on a continuously available share is a change of the name space that its
             // reply promises.
@@ -351,6 +352,9 @@ fn changed_by_create(
     let moved = moved.unwrap_or_default();
     let Some(file) = file else { return moved };
     if disconnected::idle_write_lease(state, r, file).is_some() {
+        return Class::Persistent;
+    }
+    if (r.overwrites || file != file.unnamed()) && state.freshness_near(file).next().is_some() {
         return Class::Persistent;
     }
     let (leases, oplocks) = create::cache_limits(r);

@@ -173,6 +173,10 @@ impl Command {
             | Self::EndReplay { open, .. }
             | Self::ClaimName { open, .. } => plain(Subject::OwnOpen(*open)),
             Self::RecordHandle(handle) => plain(Subject::OwnOpen(handle.open)),
+            Self::Freshness(change) => {
+                let (subject, barrier) = change.footprint();
+                of(subject, barrier)
+            }
             Self::BreakForIo { file, .. } | Self::DirectoryChanged { parent: file, .. } => {
                 plain(Subject::File(*file))
             }

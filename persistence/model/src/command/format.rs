@@ -35,6 +35,7 @@ impl Command {
             Self::ShareDefine(definition) => of_share_definition(definition),
             Self::Configure(change) => of_configuration(change),
             Self::RecordHandle(_) => level::HANDLE_STATE,
+            Self::Freshness(_) => level::FRESHNESS,
             Self::Keytab(..) => level::OWN_RECORDS,
             Self::Incident(change) => of_incident(change),
             Self::Storage(change) => of_storage(change),

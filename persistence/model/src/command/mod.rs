@@ -21,6 +21,7 @@ pub(crate) mod expire;
 pub mod fence;
 pub mod footprint;
 mod format;
+pub(crate) mod freshness;
 pub(crate) mod group;
 pub(crate) mod handle_state;
 pub(crate) mod incident;

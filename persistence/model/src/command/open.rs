@@ -2,9 +2,10 @@
 
 use smb_types::{AccessMask, NtStatus};
 
+use crate::ChangeOf;
 use crate::arbiter::create::{Verdict, arbitrate};
 use crate::arbiter::{close, grant};
-use crate::command::{OpenRequest, claim, rename, replay};
+use crate::command::{OpenRequest, claim, freshness, rename, replay};
 use crate::effects::{CommandResult, Effects, live, refuse};
 use crate::id::{FileKey, OpenId, fold_path};
 use crate::outcome::Outcome;
@@ -68,6 +69,13 @@ pub(crate) fn reserve(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> C
     let id = next_open(state);
     state.insert_open(reservation(state, fx, id, r, r));
     if let Some(key) = r.file {
+        // A new stream changes the times of its file.
+        let of = if r.overwrites {
+            ChangeOf::Data
+        } else {
+            ChangeOf::Times
+        };
+        freshness::change(state, fx, (key, of), (None, r.lease_id()));
         grant::enlist(state, id, key);
         fx.changed(key);
         interest(state, fx, id, r);

@@ -548,4 +548,6 @@ pub enum Command {
     Storage(Box<storage::StorageCommand>),
     /// Changes a failover journal. → Done | Rejected
     Journal(Box<storage::journal::JournalCommand>),
+    /// Records a change of a file that other clients may miss. → Done | Refused
+    Freshness(crate::FreshnessCommand),
 }

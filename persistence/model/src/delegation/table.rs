@@ -153,6 +153,7 @@ impl Command {
             Self::LeaseAck { .. } | Self::OplockAck { .. } | Self::RecordHandle(_) => {
                 without_locks(LOG)
             }
+            Self::Freshness(_) => LOG,
             Self::Consented { command, .. } => Row {
                 local: None,
                 ..command.delegation_row()

@@ -14,6 +14,7 @@ pub mod delete;
 pub mod domain;
 pub mod fence;
 pub mod file;
+pub(crate) mod freshness;
 pub mod group;
 pub mod handle_state;
 pub(crate) mod incidents;

@@ -74,6 +74,7 @@ enum Record {
     UnfencedNode(crate::record::UnfencedNode),
     NodeWatchdog(crate::record::NodeWatchdog),
     ShareServers(crate::ShareServers),
+    Freshness(crate::record::freshness::Freshness),
 }
 
 /// A state in the making.
@@ -153,6 +154,7 @@ impl Record {
             Kind::LateWriter => Self::LateWriter(envelope::decode(kind, value)?),
             Kind::NodeWatchdog => Self::NodeWatchdog(envelope::decode(kind, value)?),
             Kind::UnfencedNode => Self::UnfencedNode(envelope::decode(kind, value)?),
+            Kind::Freshness => Self::Freshness(envelope::decode(kind, value)?),
             Kind::JournalsBegun => Self::JournalsBegun(envelope::decode(kind, value)?),
             Kind::Command | Kind::Applied => return Err(DecodeError::Key),
         })
@@ -202,6 +204,7 @@ impl Record {
             Self::LateWriter(r) => RecordKey::LateWriter(r.node, r.file),
             Self::NodeWatchdog(r) => RecordKey::NodeWatchdog(r.node),
             Self::UnfencedNode(r) => RecordKey::UnfencedNode(r.node),
+            Self::Freshness(r) => RecordKey::Freshness(r.open),
             Self::JournalsBegun(_) => RecordKey::JournalsBegun,
             Self::Journal(r) => RecordKey::Journal(r.file),
         }
@@ -279,6 +282,7 @@ impl Loader {
             Record::LateWriter(r) => state.late_writers.insert((r.node, r.file), r).is_none(),
             Record::NodeWatchdog(r) => state.watchdogs.insert(r.node, r).is_none(),
             Record::UnfencedNode(r) => state.unfenced.insert(r.node, r).is_none(),
+            Record::Freshness(r) => state.freshness.insert(r.open, r).is_none(),
             Record::JournalsBegun(r) => load_once(&mut state.journals_begun, r),
             Record::Journal(r) => state.journals.insert(r.file, r).is_none(),
             Record::Lease(r) => {

@@ -99,6 +99,7 @@ pub(crate) enum RecordKey {
     UnfencedNode(NodeId),
     NodeWatchdog(NodeId),
     ShareServers(ShareId),
+    Freshness(OpenId),
 }
 
 /// The replicated state. Changed by `apply` only.
@@ -137,6 +138,7 @@ pub struct State {
     pub(crate) cached_writes: BTreeMap<OpenId, CachedWrites>,
     pub(crate) kernel_handles: BTreeMap<OpenId, KernelHandle>,
     pub(crate) handle_states: BTreeMap<OpenId, HandleState>,
+    pub(crate) freshness: BTreeMap<OpenId, crate::record::freshness::Freshness>,
     /// The clients that were connected when the NEGOTIATE response changed, with the response that
     /// they keep.
     pub(crate) kept_offers: BTreeMap<ClientGuid, NegotiateOffer>,
@@ -222,6 +224,7 @@ impl PartialEq for State {
             && self.cached_writes == o.cached_writes
             && self.kernel_handles == o.kernel_handles
             && self.handle_states == o.handle_states
+            && self.freshness == o.freshness
             && self.kept_offers == o.kept_offers
             && self.keytabs == o.keytabs
             && self.removed_shares == o.removed_shares
@@ -335,16 +338,13 @@ impl State {
             .chain(keys(&self.kernel_handles, RecordKey::KernelHandle))
             .chain(self.lease_keys())
             .chain(keys(&self.handle_states, RecordKey::HandleState))
-            .chain(self.record_keys_of_run_time_state())
-            .chain((self.late_writers.keys()).map(|k| RecordKey::LateWriter(k.0, k.1)))
-            .chain(keys(&self.unfenced, RecordKey::UnfencedNode))
-            .chain(keys(&self.watchdogs, RecordKey::NodeWatchdog));
+            .chain(self.record_keys_of_run_time_state());
         keys.filter(|k| !self.is_stored_in_options(k))
             .filter_map(|k| self.encode_record(&k).map(|v| (k.to_bytes(), v)))
             .collect()
     }
 
-    /// The keys of the kinds from `KeptOffers` to `ShareServers`, ascending.
+    /// The keys of the kinds from `KeptOffers` to `Freshness`, ascending.
     pub(crate) fn record_keys_of_run_time_state(&self) -> impl Iterator<Item = RecordKey> {
         let single = [
             RecordKey::KeptOffers,
@@ -358,7 +358,11 @@ impl State {
         (single.into_iter().chain(journals))
             .chain([RecordKey::JournalsBegun])
             .chain(keys(&self.acl_stores, RecordKey::AclStore))
+            .chain((self.late_writers.keys()).map(|k| RecordKey::LateWriter(k.0, k.1)))
+            .chain(keys(&self.unfenced, RecordKey::UnfencedNode))
+            .chain(keys(&self.watchdogs, RecordKey::NodeWatchdog))
             .chain(keys(&self.share_servers, RecordKey::ShareServers))
+            .chain(keys(&self.freshness, RecordKey::Freshness))
     }
 
     /// Rebuilds the state from the records that `take_changes` or `all_records` gave, each once, in
@@ -441,6 +445,7 @@ impl State {
             K::LateWriter(n, f) => encode(Kind::LateWriter, self.late_writers.get(&(*n, *f))),
             K::NodeWatchdog(k) => encode(Kind::NodeWatchdog, self.watchdogs.get(k)),
             K::UnfencedNode(k) => encode(Kind::UnfencedNode, self.unfenced.get(k)),
+            K::Freshness(k) => encode(Kind::Freshness, self.freshness.get(k)),
             K::Journal(k) => encode(Kind::Journal, self.journals.get(k)),
         }
     }
@@ -515,6 +520,7 @@ impl RecordKey {
             }
             Self::NodeWatchdog(k) => with(Kind::NodeWatchdog, &k.0.to_be_bytes()),
             Self::UnfencedNode(k) => with(Kind::UnfencedNode, &k.0.to_be_bytes()),
+            Self::Freshness(k) => with(Kind::Freshness, &k.0.to_be_bytes()),
             Self::KeptOffers => vec![Kind::KeptOffers as u8],
             Self::Keytabs => vec![Kind::Keytabs as u8],
             Self::RemovedShares => vec![Kind::RemovedShares as u8],

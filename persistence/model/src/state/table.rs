@@ -49,6 +49,7 @@ impl State {
         self.forget_cached_writes(id);
         self.forget_kernel_handle(id);
         self.forget_handle_state(id);
+        self.forget_freshness(id);
         self.reindex_open(open.file, id);
         self.index
             .open_changed(id, Some(&OpenKeys::of(&open)), None);

@@ -125,3 +125,5 @@ pub(crate) const ACL_STORES: u16 = 9;
 pub(crate) const BLOCKED_FILES: u16 = 9;
 /// Two nodes serve a share only if their mounts are coherent.
 pub(crate) const SHARE_SERVERS: u16 = 9;
+/// The records hold which caches are stale, and when the files of some opens last changed.
+pub(crate) const FRESHNESS: u16 = 9;

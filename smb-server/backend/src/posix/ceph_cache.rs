@@ -1,8 +1,9 @@
 //! Keeps reads on `ceph-fuse` out of the daemon's own cache, for files that get direct writes.
 //!
 //! A direct write does not drop what that cache has of the file, and no call does. A buffered read
-//! on the same mount would return the old bytes, even after every descriptor was closed. The mount
-//! outlives this process, so the file itself carries the mark.
+//! on the same mount would return the old bytes, even after every descriptor was closed. So only a
+//! mount that passes a probe gets direct writes. The probe could pass while Ceph forbids caching, and
+//! the mount outlives this process, so the file itself also carries a mark.
 
 use std::{
     os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd},
@@ -10,11 +11,12 @@ use std::{
 };
 
 use rustix::{
-    fs::{self, Mode, OFlags},
-    io::{Errno, Result},
+    fs::{self, AtFlags, Mode, OFlags},
+    io::{Errno, Result, pread, pwrite},
 };
 
-use super::page_cache::PageCache;
+use super::{large::random_name, page_cache::PageCache, tree};
+use crate::own_file::OwnFile;
 
 /// A file with this attribute is read through descriptors that were opened with O_DIRECT.
 pub(super) const MARK: &str = "user.holdfast.direct";
@@ -43,4 +45,26 @@ pub(super) fn open_uncached(file: BorrowedFd<'_>) -> Result<OwnedFd> {
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
     let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC | OFlags::NONBLOCK;
     fs::open(path, flags, Mode::empty())
+}
+
+/// Tells whether a buffered read returns the bytes of a direct write, although it has read older ones
+/// before. That is so with `client_oc=false`.
+pub(super) fn sees_direct_writes(directory: &OwnedFd) -> Result<bool> {
+    const PAGE: usize = 4096;
+    let name = OwnFile::Temporary.named(format_args!("direct.{}", random_name()));
+    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
+    let buffered = tree::open(directory, &name, flags)?;
+    let probe = || {
+        let mut read = [0; PAGE];
+        pwrite(&buffered, &[1; PAGE], 0)?;
+        fs::fdatasync(&buffered)?;
+        let direct = tree::open(directory, &name, OFlags::WRONLY | OFlags::DIRECT)?;
+        pread(&buffered, &mut read, 0)?;
+        pwrite(&direct, &[2; PAGE], 0)?;
+        pread(&buffered, &mut read, 0)?;
+        Ok(read == [2; PAGE])
+    };
+    let is_current = probe();
+    drop(buffered);
+    fs::unlinkat(directory, &name, AtFlags::empty()).and(is_current)
 }

@@ -226,7 +226,9 @@ impl Node {
     /// ([`crate::Capabilities`]).
     pub(super) fn set_times(&self, times: &Timestamps, each_alone: bool) -> Result<()> {
         let is_kept = |time: &Timespec| time.tv_nsec == fs::UTIME_OMIT;
-        if each_alone || is_kept(&times.last_access) == is_kept(&times.last_modification) {
+        // inotify reports a write time that is set alone as a change of the data.
+        let is_alone_good = each_alone && is_kept(&times.last_modification);
+        if is_alone_good || is_kept(&times.last_access) == is_kept(&times.last_modification) {
             return self.utimens(times);
         }
         let stat = fs::statx(

@@ -245,6 +245,7 @@ impl PosixBackend {
     /// Gives a new file its attributes, EAs, descriptor, space and owner, and then the bits that
     /// let others in.
     pub(super) fn furnish(&self, file: &PosixFile, stat: &Statx, with: &CreateArgs) -> Result<()> {
+        file.leave_stripes()?;
         let mut owner = with.owner;
         // Values in the store count towards the quota of the owner that their file has then.
         if let Some(early) = owner.take_if(|_| may_need_store(with)) {

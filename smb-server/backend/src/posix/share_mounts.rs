@@ -21,7 +21,7 @@ use rustix::{
 };
 
 use super::{
-    CephMount, async_io,
+    CephMount, async_io, ceph_cache,
     errno::error,
     gluster::Graph,
     journal_check::JournalThread,
@@ -49,12 +49,15 @@ pub struct ShareMount {
     pub(super) page_cache: PageCache,
     pub(super) journal_thread: JournalThread,
     pub(super) space: super::ceph_space::SpaceCache,
+    pub(super) unstriped: super::unstriped::Unstriped,
     /// The share's root, or the root of a CephFS mount. Other mounts must stay free to unmount.
     kept: Option<Arc<OwnedFd>>,
     /// None: this is the mount of the share's root.
     inner: Option<Inner>,
     /// Of FUSE; found out at the first transfer that depends on it.
     is_asynchronous: OnceLock<bool>,
+    /// Of `ceph-fuse`; found out at the first write that depends on it.
+    takes_direct_writes: OnceLock<bool>,
 }
 
 #[derive(Debug)]
@@ -102,9 +105,11 @@ impl ShareMount {
             page_cache: PageCache::new(rules.reads, device),
             journal_thread: JournalThread::default(),
             space: Default::default(),
+            unstriped: Default::default(),
             kept: None,
             inner: None,
             is_asynchronous: OnceLock::new(),
+            takes_direct_writes: OnceLock::new(),
         }
     }
 
@@ -220,6 +225,13 @@ impl ShareMount {
             }
         };
         *(self.is_asynchronous).get_or_init(|| self.directory().is_ok_and(probe))
+    }
+
+    /// Tells whether other programs on this mount read what a direct write has written.
+    pub(super) fn takes_direct_writes(&self) -> bool {
+        let probe = |root: Arc<OwnedFd>| ceph_cache::sees_direct_writes(&root) == Ok(true);
+        !self.page_cache.is_ceph_fuse()
+            || *(self.takes_direct_writes).get_or_init(|| self.directory().is_ok_and(probe))
     }
 }
 

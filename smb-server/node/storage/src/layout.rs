@@ -27,7 +27,7 @@ pub async fn set_default(settings: &ShareSettings) -> Option<String> {
         }
         Some(Ok(DirectoryStriping::Kept(kept))) if !kept.keeps_size() => {
             return Some(format!(
-                "the directory has the CephFS layout {kept}, with which Ceph can append zeros to open files when a machine fails; run: {command}"
+                "the directory has the CephFS layout {kept}, with which Ceph can append zeros to open files when a machine fails, so its files are read-only until `holdfast share restripe` has rewritten them; run: {command}"
             ));
         }
         Some(Ok(_)) => return None,

@@ -34,6 +34,8 @@ pub(super) struct BackendHandle {
     pub(super) maximal: AccessMask,
     /// The kernel lease behind what its client may cache, on a share with `shared-use`.
     pub(super) watch: Option<Arc<Watch>>,
+    /// A local program has taken one of its locks while it was disconnected.
+    pub(super) has_lost_lock: bool,
 }
 
 impl BackendHandle {
@@ -52,6 +54,7 @@ impl BackendHandle {
             granted,
             maximal,
             watch: None,
+            has_lost_lock: false,
         }
     }
 
@@ -242,6 +245,7 @@ pub(super) async fn attach(
     cached_writes::report_when_quiet(caller.server(), &open);
     kernel_handles::record_later(caller.server(), &open);
     local_programs::guard(caller.server(), &open, grant, below.watch);
+    local_programs::begin(caller.server(), &open, grant);
     caller.opened(open.file_id);
     Ok(open)
 }

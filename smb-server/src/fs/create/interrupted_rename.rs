@@ -75,7 +75,7 @@ impl StreamRename {
         let open = |stream, want| names.reopen(record, &source.path, stream, want);
         let target = open(to, Want::READ_WRITE)?.file;
         let key = share.file_key(target.key());
-        let _access = server.store.begin_io(key, record.id);
+        let _access = crate::local_programs::begin_change(server, key, record.id);
         // Nothing is copied into a stream that is open.
         if server
             .store

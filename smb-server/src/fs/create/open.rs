@@ -385,6 +385,8 @@ impl OpenAttempt<'_> {
         target.convert_stream(self.caller, found).await?;
         let share = &target.tree.share;
         let key = share.file_key(found.metadata.key);
+        // An earlier local change must not count against the lease that this open gets.
+        local_programs::report_changes(self.caller.server(), key).await?;
         let request = self.request(Wanted {
             file: Some(key),
             path: Some(record_path(&found.path, handle.stream.as_deref())),
@@ -561,7 +563,7 @@ impl OpenAttempt<'_> {
         handle: BackendHandle,
     ) -> Result<FileChange, Failure> {
         let file = target.tree.share.file_key(found.metadata.key);
-        let _guard = self.caller.server().store.begin_io(file, reservation);
+        let _guard = local_programs::begin_change(self.caller.server(), file, reservation);
         self.check_reserved(reservation).map_err(Failure::kept)?;
         if target.look_again(found, &handle)?.is_none() {
             return Ok(FileChange::NameChanged);

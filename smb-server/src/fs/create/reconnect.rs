@@ -6,7 +6,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::{
-    Command, DurableGrant, Grant, LeaseGrant, Open as Record, OpenId, Outcome, ReclaimKind,
+    Away, Command, DurableGrant, Grant, LeaseGrant, Open as Record, OpenId, Outcome, ReclaimKind,
     ReclaimLease, ReclaimRequest, State,
 };
 use smb_types::{CreateAction, NtStatus};
@@ -105,6 +105,8 @@ async fn attempt(
             }
             journaled => journaled,
         };
+        let away = (caller.server().store)
+            .with_state(|state| state.open(OpenId(reconnect.persistent))?.away.clone());
         let command = Command::ReclaimOpen(Box::new(request(caller, params, reconnect)?));
         tracing::trace!(?command, "reconnect");
         match propose(caller, command, OpenId(reconnect.persistent)).await? {
@@ -118,7 +120,7 @@ async fn attempt(
                     }
                     _ => reopen(caller, grant.open)?,
                 };
-                return answer(caller, grant, below).await;
+                return answer(caller, (grant, away), below).await;
             }
             Outcome::OwnerAlive {
                 open,
@@ -335,22 +337,42 @@ fn reopen(caller: &dyn Caller, open: OpenId) -> Result<BackendHandle, Refusal> {
 fn with_locks(
     caller: &dyn Caller,
     open: OpenId,
-    below: BackendHandle,
+    mut below: BackendHandle,
 ) -> Result<BackendHandle, Refusal> {
-    if below.stream.is_none() && caller.tree()?.share.features().shared_use {
-        local_programs::restore_locks(caller.server(), open, &*below.file)?;
+    if below.stream.is_none() {
+        let of = (&*caller.tree()?.share, open);
+        below.has_lost_lock = !local_programs::restore_locks(caller.server(), of, &*below.file)?;
     }
     Ok(below)
 }
 
 async fn answer(
     caller: &mut dyn Caller,
-    mut grant: Grant,
+    (mut grant, away): (Grant, Option<Box<Away>>),
     below: BackendHandle,
 ) -> Result<Opened, Refusal> {
     crate::fs::journal::wait::for_handle(caller, grant.file, &below.file).await?;
     interrupted_rename::settle(caller, &mut grant, &below).await?;
     let mut metadata = blocking(|| below.file.metadata())?;
+    let is_real = !crate::fs::journal::wait::is_journaled(&*below.file);
+    let (at, open) = (
+        (&**caller.server(), &*caller.tree()?.share),
+        (grant.open, away.as_deref()),
+    );
+    if below.has_lost_lock
+        || (is_real && local_programs::has_missed_change(at, open, &metadata).await)
+    {
+        tracing::warn!(
+            path = grant.path,
+            "a handle is closed, because a local program has changed \
+            or locked its file while its client was disconnected"
+        );
+        backend_handle::close(caller.server(), grant.open).await;
+        return Err(Refusal::new(
+            NtStatus::FILE_INVALID,
+            "the file was changed or locked outside SMB",
+        ));
+    }
     let open = backend_handle::attach(caller, &grant, below).await?;
     // The handle is the client's again, whatever becomes of its times.
     _ = handle_state::after_reclaim(caller.server(), &open);

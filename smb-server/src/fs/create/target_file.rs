@@ -269,8 +269,12 @@ impl<'a> TargetFile<'a> {
         if plan::want(access, is_directory, overwrites) == Want::PATH_ONLY {
             return Some(met);
         }
-        blocking(|| met.reopen(self.want(found, overwrites)))
-            .filter(|file| file.key() == found.metadata.key)
+        blocking(|| {
+            met.reopen(self.want(found, overwrites))?
+                .unless_striped()
+                .ok()
+        })
+        .filter(|file| file.key() == found.metadata.key)
     }
 
     /// What the descriptor must be good for.
@@ -328,13 +332,20 @@ impl<'a> TargetFile<'a> {
             // MAXIMUM_ALLOWED: as much as the file system gives.
             if access.contains(AccessMask::MAXIMUM_ALLOWED) {
                 for more in most.into_iter().skip(usize::from(is_directory)) {
-                    match names.open(&self.at, self.stream(), more) {
+                    match (names.open(&self.at, self.stream(), more))
+                        .and_then(Unproven::unless_striped)
+                    {
                         Err(BackendError::AccessDenied { .. } | BackendError::ReadOnly { .. }) => {}
                         other => return other,
                     }
                 }
             }
-            names.open(&self.at, self.stream(), want)
+            let opened = names.open(&self.at, self.stream(), want)?;
+            opened.unless_striped().inspect_err(|error| {
+                tracing::warn!(%error, share = self.tree.share.name, "a file with a stripe_count \
+                    above 1 is not opened for writing, because Ceph could append zeros to it: \
+                    rewrite it with `holdfast share restripe`");
+            })
         });
         let opened = opened.or_else(|error| {
             let is_missing = matches!(error, BackendError::NotFound { .. });

@@ -5,6 +5,7 @@ mod decision;
 mod file;
 mod found;
 mod holder;
+pub(crate) mod local_opens;
 pub(crate) mod lookup;
 mod order;
 mod reclaim;

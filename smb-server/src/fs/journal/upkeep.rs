@@ -48,6 +48,7 @@ pub async fn run(server: Arc<Server>, stop: CancellationToken) {
             });
         shares.retain(|share| server.backends().takes_journals(*share));
         shares.extend(&stored);
+        super::local_opens::guard(&server);
         // A share that hangs delays no other share.
         tasks.retain(|_, task| !task.is_finished());
         for share in &shares {

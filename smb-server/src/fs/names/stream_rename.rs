@@ -248,7 +248,7 @@ impl Rename {
             ));
         }
         let deletes = self.replaced(asker)?.is_some() && self.to.is_some();
-        let _io = caller.server().store.begin_io(open.file, open.open_id);
+        let _io = crate::local_programs::begin_change(caller.server(), open.file, open.open_id);
         location::check_path(open, self.path(), open.file)?;
         change.gives_name(caller, (self.path(), self.to.as_deref()), deletes)?;
         let file = change.apply(caller, |file| {

@@ -71,6 +71,7 @@ impl Open {
             // Statistics of one node.
             first_write: _,
             traffic: _,
+            watched: _,
         } = self;
         let mut state = optional.get().map(|it| it.kept_state()).unwrap_or_default();
         (state.open, state.session) = (*open_id, *session_id);
@@ -109,6 +110,10 @@ impl OptionalState {
             link_target: _,
             links_to_list: _,
             has_kernel_locks: _,
+            lacks_kernel_locks: _,
+            has_lock_task: _,
+            has_new_lock: _,
+            has_awaited_stale_writes: _,
             leased_descriptor: _,
             audited_rights: _,
             owed_write_time: _,

@@ -26,6 +26,14 @@ pub(crate) struct OptionalState {
     pub(crate) links_to_list: Mutex<Vec<String>>,
     /// It may hold locks in the kernel.
     pub(crate) has_kernel_locks: AtomicBool,
+    /// The records may have locks of it that the kernel lacks.
+    pub(crate) lacks_kernel_locks: AtomicBool,
+    /// A task guards its locks against local programs.
+    pub(crate) has_lock_task: AtomicBool,
+    /// Wakes that task.
+    pub(crate) has_new_lock: tokio::sync::Notify,
+    /// It has waited for the writes in progress of its file's stale caches.
+    pub(crate) has_awaited_stale_writes: AtomicBool,
     /// Held while its locks in the kernel differ from its records.
     pub(crate) lock_change: tokio::sync::Mutex<()>,
     /// Its descriptor, if a kernel lease was taken on that.

@@ -115,7 +115,9 @@ impl PosixFile {
             let is_random =
                 |sync: &Arc<SharedSync>| sync.is_random_overwrite(end, || self.size_now());
             let is_random = || may_switch && sync().is_some_and(is_random);
-            (self.mount.rules).method(transfer, || self.mount.is_asynchronous(), is_random)
+            let may_be_direct =
+                || self.mount.is_asynchronous() && (!writes || self.mount.takes_direct_writes());
+            (self.mount.rules).method(transfer, may_be_direct, is_random)
         };
         let method = is_allowed.then(|| choose(true))??;
         let context = Context::shared()?;

@@ -6,11 +6,15 @@ use nix::fcntl::{FcntlArg, fcntl};
 use rustix::fs::{self, IFlags, OFlags};
 use smb_types::FileAttributes;
 
+use super::super::lock_holder;
 use super::super::mount_rules::Reach;
 use super::super::node::Node;
 use super::PosixFile;
 use crate::xname::REPARSE_POINT;
-use crate::{BackendError, FileExtras, FileKind, KernelLease, Label, Range, RangeMode, Result};
+use crate::{
+    BackendError, ChangeQueue, FileExtras, FileKind, KernelLease, Label, Range, RangeMode, Result,
+    WatchId,
+};
 
 /// File systems with checksums of all data.
 const WITH_CHECKSUMS: [&str; 2] = ["bcachefs", "zfs"];
@@ -22,6 +26,30 @@ fn reparse_point(node: &Node) -> Result<Option<Vec<u8>>> {
     } else {
         Ok(None)
     }
+}
+
+/// None: the kernel has no such range.
+fn kernel_lock(node: &Node, range: Range, mode: RangeMode) -> Option<libc::flock> {
+    // The kernel's offsets end at 2⁶³ − 1, and its length 0 means "to the end".
+    let (Ok(start), 1..) = (i64::try_from(range.offset), range.length) else {
+        return None;
+    };
+    let length = i64::try_from(range.length).ok();
+    let kind = match mode {
+        RangeMode::Unlocked => libc::F_UNLCK,
+        // A write lock needs a writable descriptor; a read lock still keeps writers away.
+        RangeMode::Exclusive if node.writable => libc::F_WRLCK,
+        RangeMode::Exclusive | RangeMode::Shared => libc::F_RDLCK,
+    };
+    Some(libc::flock {
+        l_type: libc::c_short::try_from(kind).expect("a small constant"),
+        l_whence: 0,
+        l_start: start,
+        l_len: length
+            .filter(|length| start.checked_add(*length).is_some())
+            .unwrap_or(0),
+        l_pid: 0,
+    })
 }
 
 impl FileExtras for PosixFile {
@@ -104,34 +132,38 @@ impl FileExtras for PosixFile {
     }
 
     fn lock_range(&self, range: Range, mode: RangeMode) -> Result<bool> {
-        // The kernel's offsets end at 2⁶³ − 1, and its length 0 means "to the end".
-        let (Ok(start), 1..) = (i64::try_from(range.offset), range.length) else {
+        let Some(lock) = kernel_lock(&self.node, range, mode) else {
             return Ok(true);
         };
-        let length = i64::try_from(range.length).ok();
-        let kind = match mode {
-            RangeMode::Unlocked => libc::F_UNLCK,
-            // A write lock needs a writable descriptor; a read lock still keeps writers away.
-            RangeMode::Exclusive if self.node.writable => libc::F_WRLCK,
-            RangeMode::Exclusive | RangeMode::Shared => libc::F_RDLCK,
+        let taken = if mode == RangeMode::Shared && !self.node.readable {
+            // A read lock needs a readable descriptor.
+            lock_holder::is_taken(&self.node.fd, lock).map(|is_taken| !is_taken)
+        } else {
+            fcntl(&*self.node.fd, FcntlArg::F_OFD_SETLK(&lock)).map(|_| true)
         };
-        let lock = libc::flock {
-            l_type: libc::c_short::try_from(kind).expect("a small constant"),
-            l_whence: 0,
-            l_start: start,
-            l_len: length
-                .filter(|length| start.checked_add(*length).is_some())
-                .unwrap_or(0),
-            l_pid: 0,
-        };
-        match fcntl(&*self.node.fd, FcntlArg::F_OFD_SETLK(&lock)) {
-            Ok(_) => Ok(true),
-            Err(Errno::EAGAIN | Errno::EACCES) => Ok(false),
-            Err(errno) => {
+        taken.or_else(|errno| match errno {
+            Errno::EAGAIN | Errno::EACCES => Ok(false),
+            // NFSv3 without a lock manager.
+            Errno::ENOLCK => Err(self.node.error("fcntl", rustix::io::Errno::OPNOTSUPP)),
+            _ => {
                 let errno = rustix::io::Errno::from_raw_os_error(errno as i32);
                 Err(self.node.error("fcntl", errno))
             }
+        })
+    }
+
+    fn is_locked_by_program(&self, range: Range, mode: RangeMode) -> bool {
+        let link = (self.mount.rules.reach == Reach::Shared).then(|| self.node.proc_path());
+        kernel_lock(&self.node, range, mode)
+            .is_some_and(|lock| lock_holder::is_program(&self.node.fd, lock, link.as_deref()))
+    }
+
+    fn watch_changes(&self, queue: &ChangeQueue) -> Result<Option<WatchId>> {
+        if self.node.home.snapshot.is_some() {
+            return Ok(None);
         }
+        let added = queue.add(&self.node.proc_path());
+        (added.map(Some)).map_err(|errno| self.node.error("inotify_add_watch", errno))
     }
 
     fn take_lease(

@@ -234,6 +234,7 @@ fn create(directory: &OwnedFd, name: &str, owner: Option<&Statx>) -> Result<std:
         name,
         OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL,
     )?;
+    super::unstriped::leave_stripes(&file)?;
     match owner.map(|stat| fs::fchown(&file, Some(fs::Uid::from_raw(stat.stx_uid)), None)) {
         None | Some(Ok(()) | Err(Errno::PERM | Errno::INVAL)) => Ok(file.into()),
         Some(Err(errno)) => Err(errno),

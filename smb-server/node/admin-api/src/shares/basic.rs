@@ -163,7 +163,8 @@ basic_options! {
         /// service's user.
         force_user "force-user": String => Option<String> [default, skip_serializing_if = "Option::is_none"], UNIX_USER, Unix, "Unix owner of new files";
         /// If a client does not answer a lease break, its handles lose their cache, or are closed.
-        /// The default is revoke where ca=on, and downgrade elsewhere.
+        /// The default is revoke where ca=on. Elsewhere they stay, but cannot write once the file
+        /// has changed.
         on_break_timeout "on-break-timeout": BreakTimeoutChoice => Option<BreakTimeoutChoice> [default, skip_serializing_if = "Option::is_none"], BREAK_TIMEOUT, Availability, "When a client does not answer a lease break";
         /// Seconds for which a persistent handle waits for a client that asks for no timeout. 0: the
         /// default, 60.

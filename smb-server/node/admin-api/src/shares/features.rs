@@ -80,7 +80,7 @@ option_table! {
         time_machine_size "time-machine-size": u64 = 0_u64, SIZE, Clients, "Size for Time Machine";
         /// SMB3 POSIX extensions, for Linux clients that mount with posix.
         posix "posix": bool = false, SWITCH, Clients, "POSIX extensions";
-        /// Local programs or an NFS server use the same files. Locks and caches respect them.
+        /// Local programs or an NFS server use the same files. They wait for the caches of clients.
         shared_use "shared-use": bool = false, SWITCH, Clients, "Shared with local programs or NFS";
         /// Ask clients to compress reads and writes, for slow links.
         compress "compress": bool = false, SWITCH, Performance, "SMB compression";
