@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use holdfast_base::config::{Config, Ports};
+use holdfast_base::config::{Config, FenceConfig, Ports};
 use lab::Namespaces;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -105,6 +105,8 @@ impl Machine {
         let mut config = Config::on_address(name, data, IpAddr::V4(address), PORTS);
         // The tests kill a node again and again, and need it back at once.
         config.takeover.quarantine_s = 0;
+        // They also resume a silent node after its failover, which a fence would have stopped.
+        config.takeover.fence = FenceConfig::UnsafeAssumeDead;
         config
             .write(&machine.config())
             .map_err(|failure| anyhow::anyhow!("{failure}"))?;

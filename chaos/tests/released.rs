@@ -401,6 +401,7 @@ async fn an_old_cluster_only_removes_its_absent_node(released: &Released) {
     assert!(!says(&add, remedy));
     assert!(!says(&["status"], "node 1 is out of service"));
     released.compare_list("group", &["group", "list"], &[]);
+    assert!(says(&["node", "confirm-dead", "3", "--yes"], "\"done\""));
     assert!(says(&["node", "remove", "3"], "\"done\""));
     let status = released.ask(&["status", "--wait", "60"]);
     assert_eq!(status["level"], status["newest_level"]);

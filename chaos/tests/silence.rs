@@ -246,24 +246,18 @@ async fn no_answer(world: &World, host: &RemoteHost, share: &str, revokes: bool)
     let mut remote = world.remote(host, 1, 0, &identity(), share).await;
     let cached = open(&remote.tree, &caching("unanswered", 3)).await.unwrap();
     let intruder = world.intruder(share).await;
-    let ((file, intruded), _) =
-        tokio::join!(world.intrude(&intruder, "unanswered"), remote.lease_break());
+    let ((file, _), _) = tokio::join!(world.intrude(&intruder, "unanswered"), remote.lease_break());
     let late = world.write_back(&remote.tree, cached).await;
-    let expected = if revokes {
-        assert_eq!(
-            late.expect_err("it comes over newer data").status(),
-            Some(NtStatus::FILE_CLOSED)
-        );
-        NEW
-    } else {
-        // As in Windows: the client has lost its cache and not its handle.
-        let sent = late.unwrap().from;
-        assert!(sent >= intruded.to);
-        OLD
+    // Without `ca` the client keeps its handle, but its cache is stale.
+    let refusal = match revokes {
+        true => NtStatus::FILE_CLOSED,
+        false => NtStatus::FILE_INVALID,
     };
+    let late = late.expect_err("it comes over newer data");
+    assert_eq!(late.status(), Some(refusal));
     assert_eq!(
         intruder.read(file, 0, 10, Try::default()).await.unwrap(),
-        expected
+        NEW
     );
     assert!(world.failures().await.contains("unanswered"));
 }

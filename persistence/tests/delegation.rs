@@ -63,10 +63,16 @@ pub(crate) async fn until_delegated(cluster: &Cluster, at: At, inode: u64) {
     timeout(SOON, by_itself).await.unwrap();
 }
 
+/// Without a fence, the records must show each file that a node may change.
+fn never_blocking(options: ClusterOptions) -> ClusterOptions {
+    let fence = persistence::Fence::UnsafeAssumeDead;
+    ClusterOptions { fence, ..options }
+}
+
 /// The only node with clients decides about all files, and the log hears of none of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn opens_that_concern_no_other_node_are_in_no_log() {
-    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let cluster = Cluster::new(3, never_blocking(ClusterOptions::default())).await;
     let at = cluster.session(1, 2).await;
     until_delegated(&cluster, at, 1).await;
     let store = cluster.store(2);
@@ -80,10 +86,28 @@ async fn opens_that_concern_no_other_node_are_in_no_log() {
     assert!(after.1 - before.1 < 50, "{before:?}, {after:?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_fence_readers_and_frequent_writers_are_in_no_log() {
+    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let at = cluster.session(1, 2).await;
+    until_delegated(&cluster, at, 1).await;
+    let is_local = async |request| {
+        let before = cluster.store(2).opened_locally();
+        close(&cluster, at, cluster.opened(request).await.open).await;
+        cluster.store(2).opened_locally() > before
+    };
+    let reader = OpenRequest {
+        granted_access: smb_types::AccessMask::READ_DATA,
+        ..caching(at, 2)
+    };
+    assert!(is_local(reader).await);
+    assert!(!is_local(caching(at, 3)).await);
+}
+
 /// New files cost their node no entry, and another node's client meets a name that is being given.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_files_are_in_no_log_until_another_node_wants_a_name() {
-    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let cluster = Cluster::new(3, never_blocking(ClusterOptions::default())).await;
     let at = cluster.session(1, 2).await;
     until_delegated(&cluster, at, 1).await;
     let name = NameClaim::new(file(2), "new");
@@ -179,7 +203,7 @@ async fn an_open_that_lasts_comes_into_the_records() {
 
 /// A holder that does not answer is waited for until it is declared dead, and no longer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_holder_is_in_nobodys_way() {
+async fn a_dead_holder_blocks_its_file_until_its_death_is_confirmed() {
     let mut cluster = Cluster::new(3, ClusterOptions::of_silence()).await;
     let leader = cluster.authority().await;
     let mut others = cluster.ids().into_iter().filter(|id| *id != leader);
@@ -192,7 +216,12 @@ async fn a_dead_holder_is_in_nobodys_way() {
     cluster.opened(caching(a, 1)).await;
     cluster.faults.isolate(holder, &cluster.ids());
     assert!(cluster.store(holder).lease_valid());
-    let got = timeout(SOON, cluster.opened(caching(b, 1))).await.unwrap();
+    let wanted = cluster.run(other, Command::OpenFile(Box::new(caching(b, 1))));
+    let waits = Outcome::MustWait { file: file(1) };
+    assert_eq!(timeout(SOON, wanted).await.unwrap(), waits);
+    cluster.opened(caching(b, 2)).await;
+    cluster.store(other).confirm_dead(a.node).await.unwrap();
+    let got = cluster.opened(caching(b, 1)).await;
     assert_eq!(got.lease.unwrap().state, LeaseState::RWH);
     assert!(
         !cluster.store(holder).lease_valid(),

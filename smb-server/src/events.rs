@@ -50,6 +50,7 @@ pub fn run(server: Arc<Server>, stop: CancellationToken) -> impl Future<Output =
                     }
                     orphans = close_orphans(&server, &orphans);
                     deletion::sweep_set_aside(&server);
+                    crate::fs::fence_locks::seize_later(&server);
                 }
             }
         }
@@ -166,7 +167,10 @@ fn handle(server: &Arc<Server>, event: &Event) {
             // finds it free of that node.
             server.file_watches.all_changed();
         }
-        Event::FilesBlocked { .. } => server.file_watches.all_changed(),
+        Event::FilesBlocked { .. } => {
+            server.file_watches.all_changed();
+            crate::fs::fence_locks::seize_later(server);
+        }
         Event::NodeUp { .. }
         | Event::NodeDraining { .. }
         | Event::NodeAddresses { .. }

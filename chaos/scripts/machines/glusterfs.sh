@@ -23,16 +23,20 @@ END
   glusterd -f "$G/glusterd.vol" -p "$G/glusterd.pid" -l "$G/glusterd.log" -L WARNING
   until gluster volume list; do ((SECONDS < end)) && sleep 0.2 || return; done
   gluster volume create files replica 3 "$SERVER:$G"/b{1,2,3} force
-  for cache in quick-read stat-prefetch io-cache read-ahead readdir-ahead write-behind open-behind; do
-    gluster volume set files "performance.$cache" off
-  done
-  # Otherwise each change of another node waits for a second.
-  gluster volume set files cluster.post-op-delay-secs 0
+  if [ -z "${DEFAULT_OPTIONS:-}" ]; then
+    for cache in quick-read stat-prefetch io-cache read-ahead readdir-ahead write-behind open-behind nl-cache; do
+      gluster volume set files "performance.$cache" off
+    done
+    # Otherwise each change of another node waits for a second.
+    gluster volume set files cluster.post-op-delay-secs 0
+  fi
   gluster volume start files
 }
 
 install_client() { # N ETC
-  echo "$SERVER:/files $MOUNT glusterfs attribute-timeout=0,entry-timeout=0,direct-io-mode=enable,log-file=/var/log/gluster.log 0 0" >"$2/fstab"
+  local options=attribute-timeout=0,entry-timeout=0,direct-io-mode=enable
+  [ -z "${DEFAULT_OPTIONS:-}" ] || options=defaults
+  echo "$SERVER:/files $MOUNT glusterfs $options,log-file=/var/log/gluster.log 0 0" >"$2/fstab"
 }
 
 kill_brick() { kill -9 "$(find "$G" -path '*/vols/files/*b3.pid' -exec cat {} +)"; }

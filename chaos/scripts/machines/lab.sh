@@ -20,6 +20,7 @@
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   await-finding TEXT       waits until the status has this text
 #   await-blocked N | confirm-dead N   waits until an unfenced node blocks files; confirms its death at another node
+#   sole-server              waits until one node serves the share, and prints its number
 #   all-serve                waits until all nodes serve, with no operator
 #   is-leader N              prints true or false
 #   sessions                 the CephFS session of each machine
@@ -31,6 +32,7 @@
 # LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel or nfs. HOLDFAST: the program.
 # FENCE: the cluster's setting, or `auto` for what `share add` chooses. LEASE_MS: of the nodes.
 # LOG_LINES: how many `log` prints. LAYOUT: if set, the CephFS layout of the share.
+# DEFAULT_OPTIONS: if set, GlusterFS and NFS keep their caches.
 # FSTAB: if set, CephFS is mounted from /etc/fstab, not by the nodes.
 # PACKAGE: if set, the machines install it and run systemd (installed.sh).
 set -euo pipefail
@@ -113,7 +115,10 @@ boot() {
 }
 
 status() { at "$1" "holdfast status --json 2>/dev/null || true"; }
-serves() { status "$1" | jq -en 'input | .serving and all(.nodes[]; .state == "up") and .troubles == []'; }
+serves() { status "$1" | jq -en 'input | .serving and all(.nodes[]; .state == "up") and (.troubles - [.troubles[] | select(.trouble == "standby" and $caches != "")]) == []' --arg caches "${DEFAULT_OPTIONS:-}"; }
+sole_server() {
+  status 1 | jq -en 'input | select([.troubles[].trouble] == ["standby", "standby"]) | 6 - ([.troubles[].node] | add)' >"$LAB/server"
+}
 blocks_files() { status $(($1 % 3 + 1)) | jq -en "input | .nodes[] | select(.id == $1) | .fence_failure"; }
 runs() { at "$1" 'kill -0 $(cat /run/holdfast.pid) && ! grep -q "^State:.Z" /proc/$(cat /run/holdfast.pid)/status' 2>/dev/null; }
 
@@ -163,6 +168,11 @@ up() {
   form_cluster
   [ "$FENCE" = auto ] || at 1 "holdfast cluster set fence=$FENCE fence-timeout-ms=$FENCE_TIMEOUT_MS"
   [ -z "${LAYOUT:-}" ] || at 1 "setfattr -n ceph.dir.layout -v '$LAYOUT' $MOUNT/share"
+  if [ -n "${DEFAULT_OPTIONS:-}" ]; then
+    at 1 "holdfast share add share=$MOUNT/share,ca --force"
+    await "sole server" sole_server
+    return
+  fi
   at 1 "holdfast share add share=$MOUNT/share,ca"
   for n in 1 2 3; do await "share at node $n" at "$n" "test -e $MOUNT/share/.holdfast-volume.node.$n/probe"; done
 }
@@ -231,6 +241,7 @@ case $verb in
   stop-mount) at "$1" 'pkill -STOP -x ceph-fuse || true' ;;
   continue-mount) at "$1" 'pkill -CONT -x ceph-fuse || true' ;;
   await-finding) await "finding" expect_text "$1" status 1 ;;
+  sole-server) await "sole server" sole_server && cat "$LAB/server" ;;
   await-blocked) await "blocked file" blocks_files "$1" ;;
   confirm-dead) await "confirmed death" at $(($1 % 3 + 1)) "holdfast node confirm-dead $1 --yes" ;;
   expect-no-direct-writes) [ "$STORAGE" != ceph-fuse ] || expect_no_direct_writes "$1" ;;

@@ -12,7 +12,9 @@ start_server() {
 }
 
 install_client() { # N ETC
-  echo "${NETWORK[storage]}.14:/ $MOUNT nfs4 vers=4.2,hard,actimeo=0,lookupcache=none 0 0" >"$2/fstab"
+  local options=vers=4.2,hard,actimeo=0,lookupcache=none
+  [ -z "${DEFAULT_OPTIONS:-}" ] || options=defaults
+  echo "${NETWORK[storage]}.14:/ $MOUNT nfs4 $options 0 0" >"$2/fstab"
 }
 
 restart_server() { at 4 "rpc.nfsd 0 && sleep 1 && exportfs -f && rpc.nfsd --no-nfs-version 3 --no-udp 8"; }

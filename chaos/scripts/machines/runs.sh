@@ -19,7 +19,7 @@ machines() {
 # Runs `chaos bench` on a mount of the newest Ceph, with the options of managed storage, but without the callers' groups: CHAOS MILLISECONDS CACHE-MIB ARGUMENTS...
 # The files are small, so Ceph's cache is, too. Samba's libcephfs gets the same settings. The lab's own nodes are ended first.
 bench_on_newest_ceph() {
-  local settings="[client]\nclient_oc_size = $(($3 << 20))\nfuse_set_user_groups = false\nfuse_splice_read = false\ndebug_client = 0/0\n"
+  local settings="[client]\nclient_oc = ${CLIENT_OC:-true}\nclient_oc_size = $(($3 << 20))\nfuse_set_user_groups = false\nfuse_splice_read = false\ndebug_client = 0/0\n"
   local inside
   inside="printf '$settings' >>/etc/ceph/ceph.conf && umount -l /srv/shared &&
     ceph-fuse --id holdfast --fuse_disable_pagecache=true -o max_background=256,max_threads=1024 /srv/shared &&
@@ -46,6 +46,7 @@ each_run() {
   run --sid --fault power-loss --disks 100 --disk-gib 1024
   run --sid --buffered --disks 1 --depth 32 --fault crash --fault power-loss --fault stuck-writes --fault late-return
   run --on glusterfs
+  run --on glusterfs --default-options --disks 1
   # The MDS needs seconds to recover the size of so large a file: the first reads after the failover meet the old size.
   run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900 --no-journal
   run --package "$1"
@@ -86,5 +87,6 @@ each_long_run() {
   run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 8192
   run --on ceph-kernel --fence none
   run --on nfs
+  run --on nfs --default-options --disks 1
   run --package "$1" --quic
 }

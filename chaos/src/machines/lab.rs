@@ -56,6 +56,8 @@ pub(super) struct Lab {
     pub(super) evicts: bool,
     /// Without a fence, the files of a silent machine wait for its return or for an operator.
     pub(super) has_fence: bool,
+    /// The mounts are not coherent, so one node serves the share.
+    pub(super) has_one_server: bool,
     /// The share uses failover journals.
     pub(super) has_journals: bool,
     /// How many virtual disks are written, and their size.
@@ -91,12 +93,17 @@ impl Lab {
                 ("LEASE_MS", lease_ms.to_string().into()),
                 ("LAYOUT", args.layout.clone().unwrap_or_default().into()),
                 ("FSTAB", if args.fstab { "1" } else { "" }.into()),
+                (
+                    "DEFAULT_OPTIONS",
+                    if args.default_options { "1" } else { "" }.into(),
+                ),
                 ("USER_NAME", USER.into()),
                 ("PASSWORD", PASSWORD.into()),
             ],
             storage: args.on,
             evicts: false,
             has_fence: false,
+            has_one_server: args.default_options,
             has_journals: args.has_journals(),
             disks: args.disks,
             depth: args.depth.into(),
@@ -110,7 +117,8 @@ impl Lab {
         }
         let settings = lab.run(&["at", "1", "holdfast cluster show"]).await?;
         lab.evicts = settings.contains("fence=ceph");
-        lab.has_fence = !settings.contains("fence=none");
+        // On NFS, a writer's lock is its fence.
+        lab.has_fence = !settings.contains("fence=none") || args.on == Storage::Nfs;
         if args.no_journal {
             lab.run(&["at", "1", "holdfast share set share failover-journal=off"])
                 .await?;
@@ -130,6 +138,14 @@ impl Lab {
             lab.start_quic().await?;
         }
         Ok(lab)
+    }
+
+    /// The machine that a run hits: each in turn, or the only one that serves.
+    pub(super) async fn victim(&self, number: usize) -> anyhow::Result<usize> {
+        if !self.has_one_server {
+            return Ok(number % NODES);
+        }
+        Ok(self.run(&["sole-server"]).await?.trim().parse::<usize>()? - 1)
     }
 
     /// Installs a certificate, and waits until every node accepts a logon over QUIC.

@@ -114,7 +114,7 @@ impl Fault {
             Self::Crash | Self::PowerLoss | Self::Freeze | Self::Switch | Self::ServerRestart => {
                 true
             }
-            Self::TwoNodes => true,
+            Self::TwoNodes => !args.default_options,
             Self::Guest | Self::RecoveryQueue => false,
             Self::Journal => {
                 args.has_journals() && args.package.is_none() && !args.on.is_emulated()
@@ -123,6 +123,7 @@ impl Fault {
             Self::StorageNetwork | Self::RaftNetwork => args.package.is_none(),
             Self::LateReturn | Self::StuckWrites if args.package.is_some() => false,
             Self::StuckWrites if args.on.is_emulated() => false,
+            Self::LateReturn if args.on == Storage::Nfs => true,
             Self::OsdNetwork
             | Self::Mtu
             | Self::StoppedMount
@@ -159,6 +160,9 @@ pub struct MachinesArgs {
     /// Mount CephFS from /etc/fstab, not with `holdfast storage add`
     #[arg(long, conflicts_with = "package")]
     pub fstab: bool,
+    /// GlusterFS or NFS keeps its default options, so one node serves the share
+    #[arg(long, conflicts_with = "package")]
+    pub default_options: bool,
     /// The share has failover-journal=off
     #[arg(long)]
     pub no_journal: bool,
@@ -190,7 +194,7 @@ pub struct MachinesArgs {
     /// Requests in flight on each
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=32))]
     pub depth: u8,
-    /// Open them without FILE_NO_INTERMEDIATE_BUFFERING; on `ceph-fuse` with libfuse 3, the node must switch to direct I/O
+    /// Open them without FILE_NO_INTERMEDIATE_BUFFERING
     #[arg(long, requires = "disks")]
     pub buffered: bool,
     /// The CephFS layout of the share, as setfattr takes it; default: what `share add` chooses

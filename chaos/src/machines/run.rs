@@ -70,6 +70,7 @@ impl Clients {
         let (stop, history) = (CancellationToken::new(), History::default());
         let mut others = lab::endpoints();
         others.remove(victim);
+        others.retain(|_| !lab.has_one_server);
         let (mut tasks, mut bystanders) = (Vec::new(), Vec::new());
         for node in others {
             let intruder = Intruder {
@@ -221,7 +222,7 @@ async fn start_clients(
 }
 
 async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Result<()> {
-    let (fault, victim) = (row.fault, number % NODES);
+    let (fault, victim) = (row.fault, lab.victim(number).await?);
     let (path, machine) = (
         format!("{}-{number}", word(&fault)),
         (victim + 1).to_string(),
@@ -230,9 +231,8 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
     let (writer, stop_writer) = (Arc::clone(&clients.writer), CancellationToken::new());
     let writing = tokio::spawn(Arc::clone(&writer).run(stop_writer.clone()));
     clients.written().await?;
-    wait(PATIENCE, || clients.history.records().len() >= 6)
-        .await
-        .context("the intruders")?;
+    let has_intruders = || lab.has_one_server || clients.history.records().len() >= 6;
+    (wait(PATIENCE, has_intruders).await).context("the intruders")?;
 
     let is_leader = lab.run(&["is-leader", &machine]).await?.trim() == "true";
     clients.disks.grow().await?;
@@ -284,7 +284,7 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
     row.blocks += writer.count();
     // Through the machine that was hit: it has to serve again, and to see what the others wrote.
     let mut options = lab.mount_options();
-    options.nodes = vec![options.nodes[victim]];
+    options.nodes = vec![options.nodes[lab.victim(number).await?]];
     let lost = check_blocks_through(options, 0, &path, &[writer]).await?;
     row.failures.extend(lost.into_iter().take(3));
     Ok(())
@@ -297,6 +297,24 @@ fn lasts_a_while(lab: &Lab, fault: Fault) -> bool {
         Fault::Freeze | Fault::RaftNetwork => !lab.has_fence,
         _ => false,
     }
+}
+
+/// Gives the evidence that the files of an unfenced machine wait for. False: none is needed.
+async fn end_unfenced(lab: &Lab, fault: Fault, machine: &str) -> anyhow::Result<bool> {
+    let verb = match fault {
+        Fault::Freeze => "thaw",
+        Fault::RaftNetwork => "plug",
+        Fault::PowerLoss => "confirm-dead",
+        // A process that dies on a file system of the kernel may have abandoned a change.
+        Fault::Crash if lab.storage.is_emulated() => "confirm-dead",
+        _ => return Ok(false),
+    };
+    if verb != "confirm-dead" {
+        lab.run(&["await-blocked", machine]).await?;
+        sleep(FREEZE).await;
+    }
+    lab.run(&[verb, machine]).await?;
+    Ok(true)
 }
 
 /// Makes a fault, and returns when it began. One that ends by itself has ended by then.
@@ -335,25 +353,7 @@ async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow:
             "plug",
         ),
         Fault::StorageNetwork if !lab.evicts => (STORAGE_OUTAGE, "plug"),
-        Fault::Freeze | Fault::RaftNetwork if lasts_a_while(lab, row.fault) => {
-            // Long enough for the node to be declared dead.
-            lab.run(&["await-blocked", machine]).await?;
-            sleep(FREEZE).await;
-            let verb = if row.fault == Fault::Freeze {
-                "thaw"
-            } else {
-                "plug"
-            };
-            lab.run(&[verb, machine]).await?;
-            return Ok(began);
-        }
-        // A process that dies on a file system of the kernel may have abandoned a change.
-        Fault::PowerLoss | Fault::Crash
-            if !lab.has_fence && (row.fault == Fault::PowerLoss || lab.storage.is_emulated()) =>
-        {
-            lab.run(&["confirm-dead", machine]).await?;
-            return Ok(began);
-        }
+        fault if !lab.has_fence && end_unfenced(lab, fault, machine).await? => return Ok(began),
         Fault::PowerLossWithMds => (Duration::ZERO, "kill-mds"),
         Fault::PowerLossInPause => (PAUSE.1, "unpause"),
         Fault::SlowOsd => {

@@ -412,9 +412,12 @@ impl Driver {
                 | Scenario::StuckDisk
                 | Scenario::StuckMachine
                 | Scenario::DiskStalls
-                | Scenario::BitRot
-                | Scenario::SwitchOutage,
+                | Scenario::BitRot,
             ) => calm.is_none_or(|it| it >= RECOVERY) && self.everybody_is_well(),
+            // Held messages arrive seconds after the outage, and no request may span both outages.
+            Some(Scenario::SwitchOutage) => {
+                calm.is_none_or(|it| it >= 8 * RECOVERY) && self.everybody_is_well()
+            }
             _ => true,
         }
     }

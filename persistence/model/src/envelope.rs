@@ -110,6 +110,8 @@ pub enum Kind {
     ShareServers = 49,
     /// `Freshness`. Written from format level 9 on.
     Freshness = 50,
+    /// `FenceLock`. Written from format level 9 on.
+    FenceLock = 51,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -118,7 +120,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 45] = [
+    pub const RECORDS: [Self; 46] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -164,6 +166,7 @@ impl Kind {
         Self::NodeWatchdog,
         Self::ShareServers,
         Self::Freshness,
+        Self::FenceLock,
     ];
 }
 

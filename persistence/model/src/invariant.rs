@@ -42,8 +42,10 @@ impl State {
         )?;
         let has_open = |id| self.open(id).is_some();
         ensure(
-            self.freshness.keys().copied().all(has_open),
-            "the freshness of no open",
+            (self.freshness.keys().chain(self.fence_locks.keys()))
+                .copied()
+                .all(has_open),
+            "the freshness or fence lock of no open",
         )?;
         check_addresses(self)?;
         self.check_shadow_sets()?;

@@ -60,7 +60,7 @@ pub use record::negotiate_offer::NegotiateOffer;
 pub use record::share_servers::{CoherenceFault, MountKey, ShareServer, ShareServers};
 pub use record::share_volume::{ShareVolume, VolumeOwnership, VolumeRefusal};
 pub use record::storage::{CephKey, Eviction, ManagedStorage, StorageHistory};
-pub use record::{AclPlace, AclStore, LateWriter, NodeWatchdog, UnfencedNode};
+pub use record::{AclPlace, AclStore, FenceLock, LateWriter, NodeWatchdog, UnfencedNode};
 pub use record::{
     AddressFinding, AddressHolder, AdminRole, AdminToken, AppInstance, Audited, Away,
     ByteRangeLock, CEPH_FENCE, CEPHFS_SNAPSHOTS_KEPT, CephSession, ClientBlock, Cluster,

@@ -235,6 +235,68 @@ fn a_local_decision_neither_hides_a_change_nor_opens_a_blocked_file() {
     assert!(!is_local(reading(b).of(11, "blocked")));
 }
 
+fn locked(open: OpenId) -> Command {
+    Command::Fence(FenceCommand::Locked(FenceLock { open, by: OLD }))
+}
+
+fn lock_lost(w: &World, inode: u64) -> Command {
+    let mut writers = w.state.late_writers_of(SILENT);
+    let writer = writers.find(|it| it.file == file(inode)).unwrap();
+    Command::Fence(FenceCommand::LockLost(writer.clone()))
+}
+
+#[test]
+fn a_lost_lock_frees_a_file_only_if_all_its_writers_held_it() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    let owner = AccessMask::WRITE_DATA.union(AccessMask::WRITE_DAC);
+    let owner = request(a).of(12, "acl").access(owner, ShareAccess::ALL);
+    for request in [request(a).persistent(1), request(a).of(11, "two"), owner] {
+        let open = w.opened(request).open;
+        assert_eq!(w.run(locked(open)), Outcome::Done);
+    }
+    w.opened(request(a).of(11, "two"));
+    fall_silent(&mut w);
+    for (inode, is_freed) in [(10, true), (11, false), (12, false)] {
+        assert_eq!(w.run(lock_lost(&w, inode)) == Outcome::Done, is_freed);
+        assert_eq!(w.state.is_blocked(file(inode)), !is_freed);
+    }
+    w.waits(request(b).of(11, "two"));
+}
+
+#[test]
+fn the_last_lost_lock_frees_the_node() {
+    let mut w = World::new();
+    let a = w.session(1, 1);
+    let disk = w.opened(request(a).persistent(1)).open;
+    let mut commands = vec![locked(disk)];
+    w.run(locked(disk));
+    let records = w.state.all_records();
+    assert_eq!(State::load(records.clone()).unwrap(), w.state);
+    fall_silent(&mut w);
+    w.now += 3_600_000;
+    commands.push(lock_lost(&w, 10));
+    assert_eq!(w.run(lock_lost(&w, 10)), Outcome::Done);
+    assert_eq!(w.state.unfenced_nodes().count(), 0);
+    w.run(Command::Expire { at_most: 100 });
+    let back = w.session(1, 2);
+    let reclaimed = w.reclaim(reconnect(back, disk, 1, None));
+    assert!(matches!(reclaimed, Outcome::Reclaimed(_)), "{reclaimed:?}");
+
+    let (key, value) = records.last().unwrap();
+    assert_eq!(key[0], codec::Kind::FenceLock as u8);
+    let mut lines = Vec::from_iter(
+        commands
+            .iter()
+            .map(|it| hex::encode(codec::encode_command(it))),
+    );
+    lines.push(format!("{} {}\n", hex::encode(key), hex::encode(value)));
+    assert_eq!(
+        compare("fence-locks.hex", &lines.join("\n")),
+        lines.join("\n")
+    );
+}
+
 #[test]
 fn the_bytes_of_blocked_files_stay() {
     let mut w = World::new();

@@ -374,6 +374,7 @@ fn commands_and_records_are_read_and_written() {
     kinds.extend(codec::Kind::KeptOffers as u8..=codec::Kind::AclStore as u8);
     // And `blocked_files.rs`.
     kinds.extend(codec::Kind::LateWriter as u8..=codec::Kind::NodeWatchdog as u8);
+    kinds.insert(codec::Kind::FenceLock as u8);
     // And `share_servers.rs`.
     kinds.insert(codec::Kind::ShareServers as u8);
     // And `freshness.rs`.

@@ -361,16 +361,7 @@ impl StateMachine {
                 what,
                 "node not admitted: it conflicts with another node"
             );
-            let applied = Applied {
-                outcome: Outcome::Rejected(Rejection::Exists),
-                events: Vec::new(),
-                interested: Vec::new(),
-            };
-            return EntryOutcome::Applied {
-                applied: Box::new(applied),
-                class: Class::Persistent,
-                news: true,
-            };
+            return configured(Outcome::Rejected(Rejection::Exists), Vec::new());
         }
         let outcome = match cluster_config.apply(change) {
             Ok(()) => {
@@ -388,17 +379,9 @@ impl StateMachine {
                 Outcome::Rejected(Rejection::NoSuchRecord)
             }
         };
-        EntryOutcome::Applied {
-            applied: Box::new(Applied {
-                outcome,
-                events: Vec::new(),
-                // A node that is removed, or shows a certificate of an authority that was retired,
-                // is turned away by all nodes from the answer on.
-                interested: self.live_nodes(),
-            }),
-            class: Class::Persistent,
-            news: true,
-        }
+        // A node that is removed, or shows a certificate of an authority that was retired, is
+        // turned away by all nodes from the answer on.
+        configured(outcome, self.live_nodes())
     }
 
     /// Names and addresses of all nodes: by their records, and of those that have none yet by what
@@ -436,6 +419,20 @@ impl StateMachine {
     fn take_authority(&self, authority: Option<Authority>) {
         self.side.lock().authority_changed = true;
         self.authority.send_replace(authority);
+    }
+}
+
+/// The result of a change of the cluster configuration.
+fn configured(outcome: Outcome, interested: Vec<NodeId>) -> EntryOutcome {
+    let applied = Applied {
+        outcome,
+        events: Vec::new(),
+        interested,
+    };
+    EntryOutcome::Applied {
+        applied: Box::new(applied),
+        class: Class::Persistent,
+        news: true,
     }
 }
 

@@ -54,6 +54,22 @@ pub trait FileExtras {
         false
     }
 
+    /// Tells whether its kind of storage can fence a writer by a lock. Does not block.
+    fn has_fence_locks(&self) -> bool {
+        false
+    }
+
+    /// Takes this node's fence lock until the file is closed. True: once the storage has revoked
+    /// that lock, no write through this open reaches the file.
+    fn hold_fence_lock(&self, _node: u64) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Takes another node's fence lock until the file is closed. True: that node has lost it.
+    fn seize_fence_lock(&self, _node: u64) -> Result<bool> {
+        Ok(false)
+    }
+
     /// Has a queue report the changes of this file. None: no other process can change it.
     fn watch_changes(&self, _queue: &ChangeQueue) -> Result<Option<WatchId>> {
         Ok(None)

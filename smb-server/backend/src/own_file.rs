@@ -1,11 +1,18 @@
 //! The server's own files in a share, and what each must be before it is used (docs/design/files.md,
-//! The server's own files). Makes no system call: `posix/own` applies these rules.
+//! The server's own files). Touches no file: `posix/own` applies these rules.
 
 use std::path::{Path, PathBuf};
 
 use rustix::fs::FileType;
 
 use crate::name::{JOURNALS, MARKER, SET_ASIDE};
+
+/// A part of a name that cannot be guessed: local users may set the pointers of their own files.
+pub(crate) fn random_name() -> String {
+    let mut bytes = [0; 16];
+    aws_lc_rs::rand::fill(&mut bytes).expect("the system's random generator works");
+    hex::encode(bytes)
+}
 
 /// A kind of file that the server keeps in a share. Their names start with `.holdfast-volume`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -157,6 +157,7 @@ impl BackendFile for AfpInfo {
         fn last_change() -> Result<FileTime>;
         fn mark_for_backup() -> Result<()>;
         fn names() -> Result<Vec<String>>;
+        fn count_entries() -> Result<usize>;
         fn entry(name: &str) -> Result<Option<DirEntry>>;
         fn entry_by_name(name: &str) -> Result<Option<DirEntry>>;
         fn entry_no_follow(name: &str, with_attributes: bool) -> Result<Option<DirEntry>>;

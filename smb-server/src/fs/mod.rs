@@ -17,6 +17,7 @@ mod data_change;
 pub mod deletion;
 pub(crate) mod disconnect;
 pub mod exclusive_open;
+pub(crate) mod fence_locks;
 pub mod file_acl;
 mod handle_state;
 pub(crate) mod handle_timeouts;

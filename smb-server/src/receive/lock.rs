@@ -17,7 +17,7 @@ use smb_types::{AccessMask, Dialect, NtStatus};
 use super::RequestContext;
 use crate::{
     error::Refusal,
-    fs::wait::propose_and_wait,
+    fs::wait::propose_and_wait_while,
     local_programs::{self, KernelLocks, LockHolder},
     send::Response,
     state::{Open, SessionState, Wait},
@@ -167,7 +167,7 @@ async fn lock(
         ))
         .await;
     }
-    propose_lock(ctx, open, elements, fail_immediately, sequence).await
+    propose_lock(ctx, open, (elements, fail_immediately), sequence, true).await
 }
 
 /// Takes the ranges in the kernel and then in the records. The kernel announces no unlock, so a
@@ -184,7 +184,7 @@ async fn lock_beside_programs(
     let mut changes = (!fail_immediately).then(|| server.file_watches.watch(open.file));
     let mut listed = None;
     loop {
-        let (result, holder) = try_lock(ctx, open, &elements, sequence).await?;
+        let (result, holder) = try_lock(ctx, open, (&elements, fail_immediately), sequence).await?;
         // Such a lock does not stop a WRITE, and may yet be refused itself.
         let is_undecided =
             holder == Some(LockHolder::Unknown) && tokio::time::Instant::now() < until;
@@ -219,7 +219,7 @@ async fn lock_beside_programs(
 async fn try_lock(
     ctx: &mut RequestContext,
     open: &Arc<Open>,
-    elements: &[ByteRangeLock],
+    (elements, fail_immediately): (&[ByteRangeLock], bool),
     sequence: Option<LockSequence>,
 ) -> Result<(Result<(), Refusal>, Option<LockHolder>), Refusal> {
     let ranges = Vec::from_iter(elements.iter().map(|lock| (lock.offset, lock.length)));
@@ -228,7 +228,9 @@ async fn try_lock(
     let holder = kernel.set(&ranges, elements).await;
     let result = match holder.clone() {
         Ok(None | Some(LockHolder::Client)) => {
-            propose_lock(ctx, open, elements.to_vec(), true, sequence).await
+            // An unlock that this node decides locally wakes only a request that may wait.
+            let wanted = (elements.to_vec(), fail_immediately);
+            propose_lock(ctx, open, wanted, sequence, fail_immediately).await
         }
         Ok(Some(_)) => Err(Refusal::new(
             NtStatus::LOCK_NOT_GRANTED,
@@ -249,12 +251,13 @@ async fn try_lock(
     Ok((result, holder))
 }
 
+/// Unless `waits_here`, an outcome that calls for a wait is LOCK_NOT_GRANTED.
 async fn propose_lock(
     ctx: &mut RequestContext,
     open: &Arc<Open>,
-    elements: Vec<ByteRangeLock>,
-    fail_immediately: bool,
+    (elements, fail_immediately): (Vec<ByteRangeLock>, bool),
     sequence: Option<LockSequence>,
+    waits_here: bool,
 ) -> Result<(), Refusal> {
     let by = ctx.server.store.incarnation();
     let command = || Command::Lock {
@@ -267,8 +270,12 @@ async fn propose_lock(
     // MS-SMB2 3.3.5.10
     // A lock that still waits when its open is closed has nothing left to lock.
     let ended = Some((open.ended.clone(), NtStatus::RANGE_NOT_LOCKED));
-    match propose_and_wait(ctx, command, ended).await? {
+    match propose_and_wait_while(ctx, command, ended, || waits_here).await? {
         Outcome::LockGranted | Outcome::LockAlreadyDone => Ok(()),
+        Outcome::LockConflict { .. } | Outcome::MustWait { .. } => Err(Refusal::new(
+            NtStatus::LOCK_NOT_GRANTED,
+            "another client has the range",
+        )),
         Outcome::Refused(status) => Err(Refusal::new(status, "the records refuse the lock")),
         _ => Err(Refusal::new(
             NtStatus::INTERNAL_ERROR,

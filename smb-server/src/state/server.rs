@@ -96,6 +96,8 @@ pub struct Server {
     /// Reports which opens have unsynced writes.
     pub(crate) reporter: crate::cached_writes::Reporter,
     pub(crate) kernel_handles: Mutex<KernelHandleQueue>,
+    /// Held by the task that takes the fence locks of unfenced nodes.
+    pub(crate) seizes_locks: tokio::sync::Mutex<()>,
     /// The files that are watched for changes by local programs.
     pub(crate) local_changes: super::local_changes::LocalChanges,
     pub(crate) journals: super::journals::LocalJournals,
@@ -194,6 +196,7 @@ impl Server {
             backup_marks: BackupMarks::default(),
             reporter: Default::default(),
             kernel_handles: Mutex::default(),
+            seizes_locks: Default::default(),
             local_changes: Default::default(),
             journals: Default::default(),
             pending_breaks: Arc::default(),

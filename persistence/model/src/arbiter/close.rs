@@ -34,8 +34,9 @@ pub(crate) fn close(
     id: OpenId,
     node: Option<NodeId>,
 ) -> Option<PendingDelete> {
+    let lock = state.fence_locks.get(&id).copied();
     let open = state.remove_open(id)?;
-    late_writer::note(state, fx, &open, fx.is_proposed_by_owner(&open));
+    late_writer::note(state, fx, (&open, lock), fx.is_proposed_by_owner(&open));
     crate::command::incident::closed(state, fx, &open);
     rename::hand_down(state, &open);
     interrupted_rename::pass_on(state, fx, &open);
@@ -174,7 +175,8 @@ pub(crate) fn take(state: &mut State, fx: &mut Effects, id: OpenId) {
         .filter(|it| fx.is_proposed_by_owner(it))
         .cloned()
     {
-        late_writer::note(state, fx, &open, false);
+        let lock = state.fence_locks.get(&id).copied();
+        late_writer::note(state, fx, (&open, lock), false);
     }
     if let Some(delete) = close(state, fx, id, None) {
         fx.event(Event::DeleteDue { delete });
@@ -276,8 +278,11 @@ pub(crate) fn lose(
     // A link is not taken up again; a rename that is announced, and a CREATE, may be.
     let taken_up = open.state == OpenState::Reserved || open.pending_path.is_some();
     let claim = open.claim;
-    let open = open.clone();
-    late_writer::note(state, fx, &open, fx.is_proposed_by_owner(&open));
+    let (open, lock) = (open.clone(), state.fence_locks.remove(&id));
+    if lock.is_some() {
+        state.touch(crate::state::RecordKey::FenceLock(id));
+    }
+    late_writer::note(state, fx, (&open, lock), fx.is_proposed_by_owner(&open));
     if open.pending_path.is_some() {
         rename::hand_down(state, &open);
     }

@@ -8,8 +8,8 @@ use crate::effects::{CommandResult, Effects, reject};
 use crate::id::{FileKey, Incarnation, NodeId, ShareId};
 use crate::outcome::{Outcome, Rejection};
 use crate::record::{
-    CephSession, FENCE_REASON_BYTES_MAX, FenceSettings, LateWriter, MountAddress, NodeFence,
-    NodeMounts, NodeStorage, NodeWatchdog, UnfencedNode,
+    CephSession, FENCE_REASON_BYTES_MAX, FenceLock, FenceSettings, LateWriter, MountAddress,
+    NodeFence, NodeMounts, NodeStorage, NodeWatchdog, UnfencedNode,
 };
 use crate::state::{RecordKey, State};
 
@@ -86,6 +86,10 @@ pub enum FenceCommand {
     },
     /// A node reports that it has armed its watchdog.
     Watchdog(NodeWatchdog),
+    /// A node reports that the descriptor of an open holds its fence lock.
+    Locked(FenceLock),
+    /// The storage has taken the fence lock of this file from an unfenced node, so the file is free.
+    LockLost(LateWriter),
 }
 
 impl FenceCommand {
@@ -94,11 +98,15 @@ impl FenceCommand {
             // A forgotten session would not be evicted.
             Self::Set { .. } | Self::Storage { .. } | Self::Addresses { .. } => Class::Persistent,
             // As NodeEnd. An operator's confirmation would be undone.
-            Self::EndUnfenced { .. } | Self::Release { .. } => Class::Persistent,
+            Self::EndUnfenced { .. } | Self::Release { .. } | Self::LockLost(_) => {
+                Class::Persistent
+            }
             // As the opens that it stands for. The node settles its files again.
             Self::MayChange { .. } | Self::Settled { .. } => Class::Volatile,
             // Without it the files of the node are blocked, and the node reports it again.
             Self::Watchdog(_) => Class::Volatile,
+            // Without it the file waits for other evidence.
+            Self::Locked(_) => Class::Volatile,
             // It is only displayed, and reported again after the next try.
             Self::Failure { .. } => Class::Volatile,
         }
@@ -119,6 +127,8 @@ pub(crate) fn apply(state: &mut State, fx: &mut Effects, command: &FenceCommand)
         FenceCommand::Settled { node, by, writers } => {
             return late_writer::settle(state, fx, (*node, *by), writers);
         }
+        FenceCommand::Locked(lock) => return late_writer::locked(state, fx, *lock),
+        FenceCommand::LockLost(writer) => return late_writer::lock_lost(state, fx, writer),
         FenceCommand::Watchdog(watchdog) => {
             check_live(state, watchdog.node, watchdog.incarnation)?;
             state.watchdogs.insert(watchdog.node, *watchdog);

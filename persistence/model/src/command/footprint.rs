@@ -173,6 +173,7 @@ impl Command {
             | Self::EndReplay { open, .. }
             | Self::ClaimName { open, .. } => plain(Subject::OwnOpen(*open)),
             Self::RecordHandle(handle) => plain(Subject::OwnOpen(handle.open)),
+            Self::Fence(crate::FenceCommand::Locked(lock)) => plain(Subject::OwnOpen(lock.open)),
             Self::Freshness(change) => {
                 let (subject, barrier) = change.footprint();
                 of(subject, barrier)

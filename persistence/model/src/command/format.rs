@@ -144,14 +144,19 @@ const fn of_shadow_copy(step: &ShadowCommand) -> u16 {
 
 const fn of_fence(change: &FenceCommand) -> u16 {
     use FenceCommand::{
-        Addresses, EndUnfenced, Failure, MayChange, Release, Set, Settled, Storage, Watchdog,
+        Addresses, EndUnfenced, Failure, LockLost, Locked, MayChange, Release, Set, Settled,
+        Storage, Watchdog,
     };
     match change {
         Set { .. } | Storage { .. } | Failure { .. } => level::OPTIONS_AND_FENCES,
         Addresses { .. } => level::MOUNT_ADDRESSES,
-        EndUnfenced { .. } | Release { .. } | MayChange { .. } | Settled { .. } | Watchdog(_) => {
-            level::BLOCKED_FILES
-        }
+        EndUnfenced { .. }
+        | Release { .. }
+        | MayChange { .. }
+        | Settled { .. }
+        | Watchdog(_)
+        | Locked(_)
+        | LockLost(_) => level::BLOCKED_FILES,
     }
 }
 

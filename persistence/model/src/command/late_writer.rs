@@ -1,12 +1,14 @@
 //! Records the files that a node may still change, blocks them when the node ends without a fence,
 //! and releases them. `arbiter/blocked.rs` says what waits meanwhile.
 
+use smb_types::AccessMask;
+
 use crate::command::node;
-use crate::effects::{CommandResult, Effects, live, reject};
+use crate::effects::{CommandResult, Effects, live, owned, reject};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, NodeId, ShareId};
 use crate::outcome::{Outcome, Rejection};
-use crate::record::{LateWriter, Open, UnfencedNode};
+use crate::record::{FenceLock, LateWriter, Open, UnfencedNode};
 use crate::state::{RecordKey, State};
 use crate::upgrade::level;
 
@@ -17,7 +19,12 @@ pub const LATE_WRITERS_AT_ONCE: usize = 256;
 type Place<'a> = (FileKey, ShareId, &'a str);
 
 /// An open leaves its node. `is_drained`: the node has given it up itself, after its I/O.
-pub(crate) fn note(state: &mut State, fx: &Effects, open: &Open, is_drained: bool) {
+pub(crate) fn note(
+    state: &mut State,
+    fx: &Effects,
+    (open, lock): (&Open, Option<FenceLock>),
+    is_drained: bool,
+) {
     let Some(owner) = open.owner.filter(|_| !is_drained && state.blocks_files()) else {
         return;
     };
@@ -29,9 +36,19 @@ pub(crate) fn note(state: &mut State, fx: &Effects, open: &Open, is_drained: boo
     let places: Vec<Place<'_>> = changed_by(open)
         .filter(|place| !is_fenced(state, fenced, place))
         .collect();
+    let has_lock = lock.is_some_and(|it| it.by == owner.incarnation) && changes_only_data(open);
     for place in places {
-        record(state, fx, owner.node, place);
+        record(state, fx, owner.node, place, has_lock);
     }
+}
+
+/// A lost lock stops no change of a name or of permissions.
+fn changes_only_data(open: &Open) -> bool {
+    let permissions = AccessMask::WRITE_DAC.union(AccessMask::WRITE_OWNER);
+    open.claim.is_none()
+        && open.pending_path.is_none()
+        && open.file.is_some_and(|file| file == file.unnamed())
+        && !open.granted_access.intersects(permissions)
 }
 
 /// The file and the name that the node of an open may be changing.
@@ -55,7 +72,13 @@ fn is_fenced(state: &State, volumes: &[u64], (file, share, _): &Place<'_>) -> bo
     volume.is_some_and(|volume| volumes.contains(&volume))
 }
 
-fn record(state: &mut State, fx: &Effects, node: NodeId, (file, share, path): Place<'_>) {
+fn record(
+    state: &mut State,
+    fx: &Effects,
+    node: NodeId,
+    (file, share, path): Place<'_>,
+    has_lock: bool,
+) {
     let before = state.late_writers.get(&(node, file));
     let writer = LateWriter {
         node,
@@ -64,6 +87,7 @@ fn record(state: &mut State, fx: &Effects, node: NodeId, (file, share, path): Pl
         path: path.to_owned(),
         since: fx.now,
         count: before.map_or(1, |it| it.count.wrapping_add(1)),
+        has_fence_lock: has_lock && before.is_none_or(|it| it.has_fence_lock),
     };
     state.late_writers.insert((node, file), writer);
     state.touch(RecordKey::LateWriter(node, file));
@@ -86,7 +110,7 @@ pub(crate) fn announce(
         return reject(Rejection::LimitReached);
     }
     for (file, share, path) in files {
-        record(state, fx, node, (file.unnamed(), *share, path));
+        record(state, fx, node, (file.unnamed(), *share, path), false);
     }
     Ok(Outcome::Done)
 }
@@ -125,6 +149,7 @@ pub(crate) fn end_unfenced(
             fx,
             id,
             (delete.file.unnamed(), delete.share, &delete.path),
+            false,
         );
     }
     let harmless = (state.late_writers_of(id))
@@ -156,15 +181,46 @@ pub(crate) fn release(
     Ok(Outcome::Done)
 }
 
+pub(crate) fn locked(state: &mut State, fx: &mut Effects, lock: FenceLock) -> CommandResult {
+    owned(state, fx, lock.open, lock.by)?;
+    state.fence_locks.insert(lock.open, lock);
+    state.touch(RecordKey::FenceLock(lock.open));
+    Ok(Outcome::Done)
+}
+
+/// Another node has got the fence lock that an unfenced node held on a file.
+pub(crate) fn lock_lost(state: &mut State, fx: &mut Effects, writer: &LateWriter) -> CommandResult {
+    let (node, file) = (writer.node, writer.file);
+    if state.late_writers.get(&(node, file)) != Some(writer) || !state.awaits_lock(writer) {
+        return reject(Rejection::Changed);
+    }
+    unblock(state, fx, node, &[file]);
+    Ok(Outcome::Done)
+}
+
 /// A node has no change in progress, whichever incarnation began it.
 pub(crate) fn forget(state: &mut State, fx: &mut Effects, node: NodeId) {
     let files: Vec<FileKey> = state.late_writers_of(node).map(|it| it.file).collect();
-    if !state.unfenced.contains_key(&node) {
-        return files.into_iter().for_each(|file| remove(state, node, file));
+    match state.unfenced.contains_key(&node) {
+        true => unblock(state, fx, node, &files),
+        false => files.into_iter().for_each(|file| remove(state, node, file)),
     }
+}
+
+/// Frees files of an unfenced node, and with its last file the node.
+fn unblock(state: &mut State, fx: &mut Effects, node: NodeId, files: &[FileKey]) {
     // No client could reclaim these, so each gets its whole timeout again.
-    let detached = state.index.detached.iter();
-    let waiting = detached.filter_map(|(_, id)| state.open(*id));
+    let waiting: Vec<_> = match files {
+        [file] if *file == file.unnamed() => {
+            let streams = state
+                .file(file)
+                .into_iter()
+                .chain(state.named_streams(file));
+            streams.flat_map(|it| it.opens.iter().copied()).collect()
+        }
+        _ => state.index.detached.iter().map(|(_, id)| *id).collect(),
+    };
+    let waiting = waiting.into_iter().filter_map(|id| state.open(id));
     let waiting = waiting.filter(|open| state.waits_for_unfenced_node(open));
     for open in waiting.map(|open| open.id).collect::<Vec<_>>() {
         state.restart_timeout(open, fx.now);
@@ -173,10 +229,16 @@ pub(crate) fn forget(state: &mut State, fx: &mut Effects, node: NodeId) {
         .pending_deletes()
         .filter(|it| state.is_blocked(it.file));
     let deletes: Vec<_> = deletes.cloned().collect();
-    state.unfenced.remove(&node);
-    state.touch(RecordKey::UnfencedNode(node));
-    files.into_iter().for_each(|file| remove(state, node, file));
-    fx.event(Event::FilesBlocked { node, on: false });
+    for file in files {
+        remove(state, node, *file);
+    }
+    if state.late_writers_of(node).next().is_none() {
+        state.unfenced.remove(&node);
+        state.touch(RecordKey::UnfencedNode(node));
+        fx.event(Event::FilesBlocked { node, on: false });
+    } else {
+        files.iter().for_each(|file| fx.changed(*file));
+    }
     for delete in deletes.into_iter().filter(|delete| state.is_due(delete)) {
         fx.event(Event::DeleteDue { delete });
     }
@@ -204,6 +266,15 @@ impl State {
     pub fn late_writers_of(&self, node: NodeId) -> impl Iterator<Item = &LateWriter> {
         let from = self.late_writers.range((node, FileKey::default())..);
         from.map(|(_, it)| it).take_while(move |it| it.node == node)
+    }
+
+    /// Tells whether a blocked file is free as soon as another node gets its fence lock.
+    #[must_use]
+    pub fn awaits_lock(&self, writer: &LateWriter) -> bool {
+        // An open that has not had its turn may lack the lock.
+        writer.has_fence_lock
+            && self.unfenced.contains_key(&writer.node)
+            && !self.is_ending(writer.node)
     }
 
     /// Tells whether the records show that a node may change a file without a recorded open.

@@ -69,7 +69,6 @@ pub(crate) fn join(
     // incarnation starts above any of them.
     cluster.next_open = cluster.next_open.max(incarnation.0 << 32 | 1);
     state.touch(RecordKey::Cluster);
-    let (boot_id, since) = (boot_id.to_owned(), fx.now);
     let is_drained = state.incidents().out_of_service.contains_key(&id);
     let node = Node {
         id,
@@ -81,8 +80,8 @@ pub(crate) fn join(
         } else {
             NodeState::Up
         },
-        boot_id,
-        since,
+        boot_id: boot_id.to_owned(),
+        since: fx.now,
         troubles: BTreeMap::new(),
     };
     state.nodes.insert(id, node);

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{FileKey, Incarnation, LogTime, NodeId, ShareId};
+use crate::id::{FileKey, Incarnation, LogTime, NodeId, OpenId, ShareId};
 
 /// A change of this node may still reach a file, or a name. It blocks nothing while the node lives.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -20,6 +20,17 @@ pub struct LateWriter {
     pub since: LogTime,
     /// How often it was recorded. With `since`, it tells a new record from an earlier one.
     pub count: u32,
+    /// All that the node may change is data, through descriptors with a [`FenceLock`].
+    pub has_fence_lock: bool,
+}
+
+/// The descriptor of an open holds a lock on the storage, and cannot write once it has lost it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FenceLock {
+    /// The open.
+    pub open: OpenId,
+    /// The incarnation that has the descriptor.
+    pub by: Incarnation,
 }
 
 /// An incarnation that was declared dead without evidence that it cannot write. The files of its

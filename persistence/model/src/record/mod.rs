@@ -60,7 +60,7 @@ pub use fence::{
 pub use file::{FileState, Link};
 pub use group::Group;
 pub use kernel_handle::KernelHandle;
-pub use late_writer::{LateWriter, UnfencedNode};
+pub use late_writer::{FenceLock, LateWriter, UnfencedNode};
 pub use lease::{Lease, Leases};
 pub use lock::{ByteRangeLock, LockSequence, LockSequences};
 pub use lock_page::{LockPage, StackedLock};

@@ -79,6 +79,8 @@ pub enum VolumeRefusal {
     HandingOver,
     /// The node cannot drop the caches of its mount, and waits until they have expired.
     CachesExpiring,
+    /// The node's NFS mount gives up requests after a timeout.
+    SoftMount,
 }
 
 impl VolumeRefusal {
@@ -87,7 +89,11 @@ impl VolumeRefusal {
     pub const fn is_about_mount(&self) -> bool {
         matches!(
             self,
-            Self::Incoherent { .. } | Self::NotVerified | Self::HandingOver | Self::CachesExpiring
+            Self::Incoherent { .. }
+                | Self::NotVerified
+                | Self::HandingOver
+                | Self::CachesExpiring
+                | Self::SoftMount
         )
     }
 
@@ -171,6 +177,9 @@ impl fmt::Display for VolumeRefusal {
             }
             Self::CachesExpiring => f.write_str(
                 "another node has served the share, and this node waits until its caches have expired",
+            ),
+            Self::SoftMount => f.write_str(
+                "its NFS mount is soft, so a write that has timed out could overwrite newer data",
             ),
             Self::UnknownDirectory => f.write_str(
                 "the directory is a copy of the one that the cluster last served, and no other node serves the share",

@@ -75,6 +75,7 @@ enum Record {
     NodeWatchdog(crate::record::NodeWatchdog),
     ShareServers(crate::ShareServers),
     Freshness(crate::record::freshness::Freshness),
+    FenceLock(crate::record::FenceLock),
 }
 
 /// A state in the making.
@@ -155,6 +156,7 @@ impl Record {
             Kind::NodeWatchdog => Self::NodeWatchdog(envelope::decode(kind, value)?),
             Kind::UnfencedNode => Self::UnfencedNode(envelope::decode(kind, value)?),
             Kind::Freshness => Self::Freshness(envelope::decode(kind, value)?),
+            Kind::FenceLock => Self::FenceLock(envelope::decode(kind, value)?),
             Kind::JournalsBegun => Self::JournalsBegun(envelope::decode(kind, value)?),
             Kind::Command | Kind::Applied => return Err(DecodeError::Key),
         })
@@ -205,6 +207,7 @@ impl Record {
             Self::NodeWatchdog(r) => RecordKey::NodeWatchdog(r.node),
             Self::UnfencedNode(r) => RecordKey::UnfencedNode(r.node),
             Self::Freshness(r) => RecordKey::Freshness(r.open),
+            Self::FenceLock(r) => RecordKey::FenceLock(r.open),
             Self::JournalsBegun(_) => RecordKey::JournalsBegun,
             Self::Journal(r) => RecordKey::Journal(r.file),
         }
@@ -283,6 +286,7 @@ impl Loader {
             Record::NodeWatchdog(r) => state.watchdogs.insert(r.node, r).is_none(),
             Record::UnfencedNode(r) => state.unfenced.insert(r.node, r).is_none(),
             Record::Freshness(r) => state.freshness.insert(r.open, r).is_none(),
+            Record::FenceLock(r) => state.fence_locks.insert(r.open, r).is_none(),
             Record::JournalsBegun(r) => load_once(&mut state.journals_begun, r),
             Record::Journal(r) => state.journals.insert(r.file, r).is_none(),
             Record::Lease(r) => {

@@ -50,6 +50,9 @@ impl State {
         self.forget_kernel_handle(id);
         self.forget_handle_state(id);
         self.forget_freshness(id);
+        if self.fence_locks.remove(&id).is_some() {
+            self.touch(RecordKey::FenceLock(id));
+        }
         self.reindex_open(open.file, id);
         self.index
             .open_changed(id, Some(&OpenKeys::of(&open)), None);

@@ -142,6 +142,10 @@ impl BackendFile for FaultyFile {
         self.run(Op::SetBasic, || self.inner.mark_for_backup())
     }
 
+    fn count_entries(&self) -> Result<usize> {
+        self.run(Op::List, || self.inner.count_entries())
+    }
+
     fn names(&self) -> Result<Vec<String>> {
         self.run(Op::List, || self.inner.names())
     }

@@ -15,8 +15,8 @@ use rustix::{
     io::{Errno, Result, pread, pwrite},
 };
 
-use super::{large::random_name, page_cache::PageCache, tree};
-use crate::own_file::OwnFile;
+use super::{page_cache::PageCache, tree};
+use crate::own_file::{OwnFile, random_name};
 
 /// A file with this attribute is read through descriptors that were opened with O_DIRECT.
 pub(super) const MARK: &str = "user.holdfast.direct";

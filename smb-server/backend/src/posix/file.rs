@@ -3,10 +3,12 @@
 mod aligned;
 mod at_hand;
 mod extras;
+mod fence_lock;
 mod layered;
 mod listing;
 mod ranges;
 mod room;
+mod stripes;
 mod writes;
 
 use std::{
@@ -26,6 +28,7 @@ use rustix::{
 };
 use smb_types::{FileAttributes, FileTime};
 
+pub use self::stripes::is_striped_writer;
 use super::{
     async_io::{AsyncState, Extension},
     node::Node,

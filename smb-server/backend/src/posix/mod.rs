@@ -135,6 +135,7 @@ pub use self::snapshot::{ShareWriters, SnapshotJob, SnapshotMade, SnapshotProgre
 pub use async_io::FuseLimits;
 pub use ceph::CephMount;
 pub use change_queue::{ChangeQueue, ChangeWaiter, QueuedChange, WatchId};
+pub use file::is_striped_writer;
 pub use kernel_lease::KernelLease;
 pub use large::{
     LargeValues, RemovedShares, check_large_values, free_released_values, has_released_values,
@@ -158,7 +159,6 @@ pub use rewrite::Rewrite;
 pub use share_mounts::ShareMount;
 pub use shared::umask;
 pub use striping::{DirectoryStriping, Striping, stripe_directory};
-pub use unstriped::is_striped_writer;
 pub use visibility::VisibilityFile;
 pub use volumes::{FileSystem, forget_unmounted, set_former_share_roots, set_share_roots};
 

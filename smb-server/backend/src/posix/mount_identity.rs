@@ -36,6 +36,8 @@ pub struct MountIdentity {
     pub kind: String,
     /// Where it is mounted.
     pub point: PathBuf,
+    /// It is an NFS mount that gives up requests after a timeout.
+    pub is_soft: bool,
     of_kernel: u64,
     graph: Option<Graph>,
 }
@@ -48,12 +50,14 @@ impl MountIdentity {
     pub fn of(directory: &Path, root: RootId) -> Result<Self> {
         let mount = mounts::try_of(open_root(directory, root)?);
         let mount = mount.map_err(|_| error("read", "/proc/self/mountinfo", Errno::IO))?;
+        let is_soft = mount.as_ref().is_some_and(mounts::Mount::is_soft);
         let (kind, point) = mount.map(|it| (it.kind, it.point)).unwrap_or_default();
         Ok(Self {
             of_kernel: kernel_id(&kind, root),
             graph: Graph::at(&kind, &point),
             kind,
             point,
+            is_soft,
         })
     }
 

@@ -25,11 +25,27 @@ pub(super) struct Mount {
     /// The file system's type.
     pub(super) kind: String,
     pub(super) is_writable: bool,
+    /// The options of the file system, with commas between them.
+    options: Vec<u8>,
     /// Of the whole line: another one means another mount, or other options.
     hash: u64,
 }
 
 impl Mount {
+    fn has_option(&self, option: &str) -> bool {
+        (self.options.split(|byte| *byte == b',')).any(|it| it == option.as_bytes())
+    }
+
+    /// Tells whether it is an NFS mount that gives up requests after a timeout.
+    pub(super) fn is_soft(&self) -> bool {
+        matches!(&*self.kind, "nfs" | "nfs4") && !self.has_option("hard")
+    }
+
+    /// Tells whether it is an NFSv4 mount whose byte-range locks are those of the server.
+    pub(super) fn has_nfs4_locks(&self) -> bool {
+        self.kind == "nfs4" && self.has_option("local_lock=none")
+    }
+
     /// Major and minor number of its device.
     pub(super) fn numbers(&self) -> Option<(u32, u32)> {
         let (major, minor) = self.device.split_once(':')?;
@@ -119,7 +135,8 @@ pub(super) fn parse(line: &[u8]) -> Option<Mount> {
     let written_point = fields.nth(1)?.to_vec();
     let is_writable = fields.next()?.starts_with(b"rw");
     // Any number of further fields, and a dash, come before the type.
-    let kind = text(fields.skip_while(|field| *field != b"-").nth(1)?)?;
+    let mut fields = fields.skip_while(|field| *field != b"-");
+    let kind = text(fields.nth(1)?)?;
     Some(Mount {
         id,
         device,
@@ -127,6 +144,7 @@ pub(super) fn parse(line: &[u8]) -> Option<Mount> {
         written_point,
         kind,
         is_writable,
+        options: fields.nth(1).unwrap_or_default().to_vec(),
         hash: fnv1a(line.iter().copied()),
     })
 }
@@ -197,6 +215,24 @@ mod tests {
         assert_eq!(mount.kind, "ext3");
         assert_eq!(parse(b"36 35 98:0 /mnt1"), None);
         assert!(read().iter().any(|mount| mount.point == Path::new("/")));
+    }
+
+    /// Linux prints `hard`, `soft` or `softerr`, and `local_lock`, for every NFS mount.
+    #[test]
+    fn the_options_of_nfs_are_read() {
+        let of = |rest| parse(format!("5 1 0:9 / /m rw - {rest}").as_bytes()).unwrap();
+        for (rest, is_soft, has_locks) in [
+            ("nfs4 s:/ rw,vers=4.2,hard,local_lock=none", false, true),
+            ("nfs4 s:/ rw,vers=4.2,softerr,local_lock=posix", true, false),
+            ("nfs s:/ rw,vers=3,soft,local_lock=none", true, false),
+            ("ext4 /dev/sda rw", false, false),
+        ] {
+            let mount = of(rest);
+            assert_eq!(
+                (mount.is_soft(), mount.has_nfs4_locks()),
+                (is_soft, has_locks)
+            );
+        }
     }
 
     #[test]

@@ -11,7 +11,6 @@ use super::{
     Attempt, PosixBackend,
     errno::{error, pair_error, walk_error},
     give_name::{self, rename_to_free},
-    large,
     mapped_names::{on_disk, shown_path},
     node::Node,
     replace,
@@ -19,6 +18,7 @@ use super::{
     stat::{STATX, key_of, kind_of},
     volumes,
 };
+use crate::own_file::random_name;
 use crate::{Backend as _, BackendError, FileKey, FileKind, OwnFile, RelPath, Result, Stability};
 
 /// Who has a name: the name as spelled on disk, the file, its kind.
@@ -145,7 +145,7 @@ impl PosixBackend {
             }
             Some((spelled, _, FileKind::File)) => {
                 // A link cannot replace a file. A rename can, and never leaves the name missing.
-                let hidden = OwnFile::Rewrite.named(format_args!("link.{}", large::random_name()));
+                let hidden = OwnFile::Rewrite.named(format_args!("link.{}", random_name()));
                 link(hidden.as_bytes())?;
                 let renamed = self.rename_over((&new_parent, &hidden), (&new_parent, &spelled), to);
                 let undo = |_: &_| _ = fs::unlinkat(&new_parent, &hidden, AtFlags::empty());

@@ -15,9 +15,9 @@ use super::give_name::NameInDirectory;
 use super::own::OwnPath;
 use super::page_cache::PageCache;
 use super::resolve::for_each_raw;
-use super::{large, tree};
+use super::tree;
 use crate::key::fnv1a;
-use crate::own_file::OwnFile;
+use crate::own_file::{OwnFile, random_name};
 
 /// The start of the name of an intent: a symbolic link with the text `ID/NAME`. The two files are
 /// `INTENT.ID.new` and `INTENT.ID.old`, and the lock file is `INTENT.ID.lock`.
@@ -116,7 +116,7 @@ impl<'a> Replacement<'a> {
 
     /// The caller has claimed the name and found it taken, so an earlier intent is a leftover.
     fn begin(to: NameInDirectory<'a>) -> Result<Self, Errno> {
-        let id = large::random_name();
+        let id = random_name();
         let this = Self::new(to.parent.as_fd(), &id, to.name);
         if let Some(earlier) = Self::read(this.directory, this.intent.as_bytes()) {
             earlier.remove();

@@ -25,7 +25,7 @@ use rustix::{
 use super::{
     PosixBackend, Striping,
     errno::walk_error,
-    large::{POINTER, random_name},
+    large::POINTER,
     lease,
     mapped_names::on_disk,
     node::Node,
@@ -33,6 +33,7 @@ use super::{
     stat::{STATX, creation_of},
     tree,
 };
+use crate::own_file::random_name;
 use crate::{BackendError, FileKey, RelPath, Result, dosattrib::DosAttrib, own_file::OwnFile};
 
 /// Bytes that one thread copies in one step, and the threads.

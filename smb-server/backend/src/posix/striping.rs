@@ -13,10 +13,11 @@ use rustix::{
     io::Errno,
 };
 
-use super::{
-    CephMount, ceph::text, errno::error, file::PosixFile, large::random_name, marker, tree,
+use super::{CephMount, ceph::text, errno::error, file::PosixFile, marker, tree};
+use crate::{
+    BackendFile, Result,
+    own_file::{OwnFile, random_name},
 };
-use crate::{BackendFile, Result, own_file::OwnFile};
 
 const FILE_LAYOUT: &str = "ceph.file.layout";
 const DIRECTORY_LAYOUT: &str = "ceph.dir.layout";

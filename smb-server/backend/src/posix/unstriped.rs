@@ -15,9 +15,6 @@ use rustix::{
     io::Errno,
 };
 
-use super::{file::PosixFile, stat::cached_stat};
-use crate::{BackendFile, FileKind, Result};
-
 const STRIPE_COUNT: &str = "ceph.file.layout.stripe_count";
 /// The most files, and the most directories, that a mount remembers.
 const KNOWN_MAX: usize = 65_536;
@@ -32,54 +29,29 @@ pub(super) struct Unstriped {
     directories: Mutex<BTreeMap<String, Instant>>,
 }
 
-/// Tells whether a file is striped, and is open for writing. Blocks.
-///
-/// # Errors
-/// Its layout cannot be read.
-pub fn is_striped_writer(file: &dyn BackendFile) -> Result<bool> {
-    let posix = file.as_any().downcast_ref::<PosixFile>();
-    let Some(file) = posix.filter(|it| it.node.writable && it.is_ceph_file()) else {
-        return Ok(false);
-    };
-    let (known, inode) = (&file.mount.unstriped.files, file.key().inode);
-    if known.lock().contains(&inode) {
-        return Ok(false);
+impl Unstriped {
+    pub(super) fn has_file(&self, inode: u64) -> bool {
+        self.files.lock().contains(&inode)
     }
-    let is_striped = is_striped(&file.node.fd).map_err(|e| file.node.error("getxattr", e))?;
-    if !is_striped && cached_stat(&file.node.fd).is_some_and(|stat| stat.stx_size > 0) {
-        let mut known = known.lock();
+
+    pub(super) fn add_file(&self, inode: u64) {
+        let mut known = self.files.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
         known.insert(inode);
     }
-    Ok(is_striped)
-}
 
-impl PosixFile {
-    fn is_ceph_file(&self) -> bool {
-        self.mount.page_cache.is_ceph() && self.kind() == FileKind::File
+    pub(super) fn has_directory(&self, path: &str) -> bool {
+        (self.directories.lock().get(path)).is_some_and(|at| at.elapsed() < DIRECTORY_TIME)
     }
 
-    /// Takes the stripes from a new, empty file that has inherited them.
-    pub(super) fn leave_stripes(&self) -> Result<()> {
-        if !self.is_ceph_file() {
-            return Ok(());
+    pub(super) fn add_directory(&self, path: &str) {
+        let mut known = self.directories.lock();
+        if known.len() >= KNOWN_MAX {
+            known.clear();
         }
-        let (known, path) = (&self.mount.unstriped.directories, &self.node.path);
-        let directory = &path[..path.rfind(['/', '\\']).unwrap_or(0)];
-        if (known.lock().get(directory)).is_some_and(|at| at.elapsed() < DIRECTORY_TIME) {
-            return Ok(());
-        }
-        let was_striped = leave_stripes(&self.node.fd);
-        if !was_striped.map_err(|e| self.node.error("setting the layout", e))? {
-            let mut known = known.lock();
-            if known.len() >= KNOWN_MAX {
-                known.clear();
-            }
-            known.insert(directory.to_owned(), Instant::now());
-        }
-        Ok(())
+        known.insert(path.to_owned(), Instant::now());
     }
 }
 
@@ -95,7 +67,7 @@ pub(super) fn leave_stripes(file: impl AsFd) -> rustix::io::Result<bool> {
     })
 }
 
-fn is_striped(file: impl AsFd) -> rustix::io::Result<bool> {
+pub(super) fn is_striped(file: impl AsFd) -> rustix::io::Result<bool> {
     let mut value = [0; 24];
     match fs::fgetxattr(file, STRIPE_COUNT, &mut value) {
         Ok(length) => Ok(!matches!(value[..length], [b'1'] | [b'1', 0])),

@@ -410,9 +410,7 @@ fn two_machines_are_set_up_and_looked_at() {
         "{looked}"
     );
     doctor::assert_cure(&looked, "fence", "`holdfast cluster set fence=NAME`");
-    doctor::assert_cure(&looked, "shares", "`holdfast share verify files`");
-    // Never verified.
-    assert_eq!(verdicts(&looked, "shares"), ["doubtful"], "{looked}");
+    assert_eq!(verdicts(&looked, "shares"), ["good"], "{looked}");
     first.done(&["share", "verify", "files"], b"");
     std::fs::remove_dir_all(&share).unwrap();
     first.wait_for_events("share_trouble", 2);

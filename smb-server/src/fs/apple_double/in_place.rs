@@ -361,6 +361,10 @@ impl BackendFile for InPlaceStream {
         ))
     }
 
+    fn count_entries(&self) -> Result<usize> {
+        self.no_directory()
+    }
+
     fn names(&self) -> Result<Vec<String>> {
         self.no_directory()
     }

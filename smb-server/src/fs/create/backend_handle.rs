@@ -244,6 +244,7 @@ pub(super) async fn attach(
     }
     cached_writes::report_when_quiet(caller.server(), &open);
     kernel_handles::record_later(caller.server(), &open);
+    crate::fs::fence_locks::hold_later(caller.server(), &open);
     local_programs::guard(caller.server(), &open, grant, below.watch);
     local_programs::begin(caller.server(), &open, grant);
     caller.opened(open.file_id);

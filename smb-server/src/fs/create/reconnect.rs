@@ -128,16 +128,12 @@ async fn attempt(
                 incarnation,
                 ..
             } => {
-                let freed = wait_for_holder(
-                    caller,
-                    Holder {
-                        open,
-                        node,
-                        incarnation,
-                    },
-                )
-                .await?;
-                if freed == Freed::No {
+                let holder = Holder {
+                    open,
+                    node,
+                    incarnation,
+                };
+                if wait_for_holder(caller, holder).await? == Freed::No {
                     return Err(still_held(caller, node));
                 }
             }

@@ -57,8 +57,7 @@ impl Open {
             modified: _,
             backup_mark: _,
             known_size: _,
-            // Recorded when it is set. READ and WRITE carry their offset (MS-SMB2 2.2.19), and what
-            // they have added is lost with the node.
+            // Recorded when it is set, but not when a READ or WRITE moves it (MS-SMB2 2.2.19).
             position: _,
             // Lost with the requests in progress (MS-SMB2 3.3.7.1).
             notify: _,
@@ -75,8 +74,8 @@ impl Open {
         } = self;
         let mut state = optional.get().map(|it| it.kept_state()).unwrap_or_default();
         (state.open, state.session) = (*open_id, *session_id);
-        [state.frozen_times, state.next_quota] =
-            [frozen_times, next_quota].map(|it| it.load(Acquire));
+        state.frozen_times = frozen_times.load(Acquire);
+        state.next_quota = next_quota.load(Acquire);
         state.mode = CreateOptions(mode.load(Acquire));
         state.reserves_room = reserves_room.load(Acquire);
         state

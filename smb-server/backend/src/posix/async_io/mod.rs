@@ -78,7 +78,12 @@ impl PosixFile {
                 (_, false) => OFlags::RDONLY,
             };
             if state.direct.get().is_none() && !state.is_refused.load(Relaxed) {
-                match self.node.reopen(access | OFlags::DIRECT) {
+                // A fence lock stops only the writes through its own open file description.
+                let opened = match self.can_hold_fence_lock() {
+                    true => self.duplicate(),
+                    false => self.node.reopen(access | OFlags::DIRECT),
+                };
+                match opened {
                     Ok(fd) => _ = state.direct.set(fd),
                     // A lack of descriptors, or a failure of the storage, may pass.
                     Err(crate::BackendError::TooManyOpen { .. }) => {}

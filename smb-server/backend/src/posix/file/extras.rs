@@ -9,7 +9,7 @@ use smb_types::FileAttributes;
 use super::super::lock_holder;
 use super::super::mount_rules::Reach;
 use super::super::node::Node;
-use super::PosixFile;
+use super::{PosixFile, fence_lock};
 use crate::xname::REPARSE_POINT;
 use crate::{
     BackendError, ChangeQueue, FileExtras, FileKind, KernelLease, Label, Range, RangeMode, Result,
@@ -29,16 +29,20 @@ fn reparse_point(node: &Node) -> Result<Option<Vec<u8>>> {
 }
 
 /// None: the kernel has no such range.
-fn kernel_lock(node: &Node, range: Range, mode: RangeMode) -> Option<libc::flock> {
+fn kernel_lock(file: &PosixFile, range: Range, mode: RangeMode) -> Option<libc::flock> {
     // The kernel's offsets end at 2⁶³ − 1, and its length 0 means "to the end".
     let (Ok(start), 1..) = (i64::try_from(range.offset), range.length) else {
         return None;
     };
-    let length = i64::try_from(range.length).ok();
+    let mut length = i64::try_from(range.length).ok();
+    if file.is_on_nfs4() {
+        let room = Some(fence_lock::FIRST_BYTE - start).filter(|room| *room > 0)?;
+        length = Some(length.unwrap_or(room).min(room));
+    }
     let kind = match mode {
         RangeMode::Unlocked => libc::F_UNLCK,
         // A write lock needs a writable descriptor; a read lock still keeps writers away.
-        RangeMode::Exclusive if node.writable => libc::F_WRLCK,
+        RangeMode::Exclusive if file.node.writable => libc::F_WRLCK,
         RangeMode::Exclusive | RangeMode::Shared => libc::F_RDLCK,
     };
     Some(libc::flock {
@@ -132,7 +136,7 @@ impl FileExtras for PosixFile {
     }
 
     fn lock_range(&self, range: Range, mode: RangeMode) -> Result<bool> {
-        let Some(lock) = kernel_lock(&self.node, range, mode) else {
+        let Some(lock) = kernel_lock(self, range, mode) else {
             return Ok(true);
         };
         let taken = if mode == RangeMode::Shared && !self.node.readable {
@@ -154,8 +158,20 @@ impl FileExtras for PosixFile {
 
     fn is_locked_by_program(&self, range: Range, mode: RangeMode) -> bool {
         let link = (self.mount.rules.reach == Reach::Shared).then(|| self.node.proc_path());
-        kernel_lock(&self.node, range, mode)
+        kernel_lock(self, range, mode)
             .is_some_and(|lock| lock_holder::is_program(&self.node.fd, lock, link.as_deref()))
+    }
+
+    fn has_fence_locks(&self) -> bool {
+        self.is_on_nfs4()
+    }
+
+    fn hold_fence_lock(&self, node: u64) -> Result<bool> {
+        self.hold_lock_of(node)
+    }
+
+    fn seize_fence_lock(&self, node: u64) -> Result<bool> {
+        self.lock_byte_of(node, libc::F_WRLCK)
     }
 
     fn watch_changes(&self, queue: &ChangeQueue) -> Result<Option<WatchId>> {

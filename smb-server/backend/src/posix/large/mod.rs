@@ -29,7 +29,7 @@ use rustix::{
 };
 
 use super::{own, snapshot::Supplement, stat::key_of, tree};
-use crate::own_file::OwnFile;
+use crate::own_file::{OwnFile, random_name};
 
 pub use check::{LargeValues, check_large_values, free_released_values, has_retired_values};
 pub(super) use gather::Gathering;
@@ -205,13 +205,6 @@ fn descriptor_name(value: &[u8]) -> Option<String> {
 fn owner_prefix(stat: &Statx) -> String {
     let key = key_of(stat);
     format!("{:x}-{:x}-", key.inode, key.generation)
-}
-
-/// Cannot be guessed: local users may set the pointers of their own files.
-pub(super) fn random_name() -> String {
-    let mut bytes = [0; 16];
-    aws_lc_rs::rand::fill(&mut bytes).expect("the system's random generator works");
-    hex::encode(bytes)
 }
 
 fn errno(error: std::io::Error) -> Errno {

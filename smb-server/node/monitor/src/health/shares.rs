@@ -157,6 +157,7 @@ fn remedy(refusal: &VolumeRefusal, share: &str) -> String {
         VolumeRefusal::NotVerified => {
             "check that the file system responds, is writable and has free space on this node and on those that serve the share".to_owned()
         }
+        VolumeRefusal::SoftMount => "mount it with `hard`".to_owned(),
         VolumeRefusal::HandingOver => "wait a few seconds for another node".to_owned(),
         VolumeRefusal::CachesExpiring => {
             "wait a minute; a node with CAP_SYS_ADMIN drops its caches instead".to_owned()

@@ -110,6 +110,9 @@ impl Admission {
     ) -> Result<(), VolumeRefusal> {
         let (id, node) = (share.id, self.store.node());
         let (identity, own) = self.identify(share, entry, directory).await?;
+        if identity.is_soft && own.key.is_writable && !share.settings.read_only {
+            return Err(VolumeRefusal::SoftMount);
+        }
         match (self.store).with_state(|state| handover::is_due(state, id, node, own.key)) {
             handover::Due::Now => return Err(VolumeRefusal::HandingOver),
             handover::Due::AfterCloses => self.request_check(id),

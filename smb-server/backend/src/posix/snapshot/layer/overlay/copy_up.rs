@@ -23,9 +23,9 @@ use super::{
 };
 use crate::{
     FileKind, RelPath, Result,
+    own_file::random_name,
     posix::{
         errno::error,
-        large::random_name,
         mapped_names::path_on_disk,
         snapshot::copies::{copy_metadata, stat_of},
         sparse_copy,

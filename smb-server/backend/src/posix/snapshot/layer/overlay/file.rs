@@ -320,6 +320,10 @@ impl BackendFile for OverlayFile {
         })
     }
 
+    fn count_entries(&self) -> Result<usize> {
+        Ok(self.names()?.len())
+    }
+
     fn names(&self) -> Result<Vec<String>> {
         self.check_directory()?;
         if self.want == Want::PATH_ONLY {
