@@ -24,7 +24,7 @@ fn run(nodes: u64, seed: u64) -> Run {
 fn first_seed(bug: Bug) -> u64 {
     match bug {
         Bug::Refusal | Bug::Rewrite | Bug::JournalRelease | Bug::JournalSize => 1,
-        Bug::Address | Bug::SharedLock | Bug::AssumeDead => 3,
+        Bug::Address | Bug::SharedLock => 3,
         Bug::ShareMode | Bug::Timeout => 4,
         Bug::Reclaim => 7,
         Bug::DeleteOnClose | Bug::Rename => 10,
@@ -32,10 +32,10 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::Break => 16,
         Bug::LockReplay => 36,
         Bug::Consent => 40,
-        Bug::Barrier => 80,
-        Bug::Cache => 118,
+        Bug::Barrier => 106,
+        Bug::Cache => 126,
         // Seeds with the features Leaving, Staying, SlowStorage and Persistent show it soonest.
-        Bug::ReplayWaits => 2036,
+        Bug::ReplayWaits => 2208,
     }
 }
 

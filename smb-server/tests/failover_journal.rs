@@ -29,6 +29,7 @@ use smb_proto::{
     message::{
         close::CloseRequest,
         create::{CreateRequest, CreateResponse},
+        lock::{LockElement, LockFlags, LockRequest},
         query_directory::QueryDirectoryRequest,
         query_info::QueryInfoResponse,
         read::{ReadRequest, ReadResponse},
@@ -298,6 +299,30 @@ async fn journaled() -> (Storage, Rig, Client, FileId) {
     assert_eq!(read(&mut client, file).await, b"old writes");
     assert_eq!(storage.contents(), b"old data");
     (storage, rig, client, file)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_does_not_wait_for_the_merge() {
+    let (storage, _rig, mut client, file_id) = journaled().await;
+    for flags in [LockFlags::EXCLUSIVE, LockFlags::UNLOCK] {
+        let (offset, length) = (0, 1);
+        let request = LockRequest {
+            lock_sequence_index: 0,
+            lock_sequence_number: 0,
+            file_id,
+            locks: vec![LockElement {
+                offset,
+                length,
+                flags,
+            }],
+        };
+        let first = client
+            .request(Command::Lock, |out| request.encode(out))
+            .await;
+        assert_eq!(last(&mut client, first).await.0.status(), NtStatus::SUCCESS);
+    }
+    assert_eq!(storage.contents(), b"old data");
+    storage.recover();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

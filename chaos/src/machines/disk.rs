@@ -332,7 +332,9 @@ impl Disks {
         let mut readers = Vec::new();
         for node in (0..NODES).filter(|_| !self.all.is_empty()) {
             let mut options = lab.mount_options();
-            options.nodes = vec![options.nodes[node]];
+            if !lab.has_one_server {
+                options.nodes = vec![options.nodes[node]];
+            }
             readers.push(Mount::connect(options, 0, Timeline::default()).await?);
         }
         for disk in &self.all {

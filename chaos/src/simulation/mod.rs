@@ -112,13 +112,11 @@ pub enum Bug {
     JournalRelease,
     /// A failover journal begins with a size that lacks the file's last growth
     JournalSize,
-    /// The files of a silent node fail over without a fence
-    AssumeDead,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 18] = [
         Self::Barrier,
         Self::Break,
         Self::Reclaim,
@@ -137,7 +135,6 @@ impl Bug {
         Self::PosixUnlock,
         Self::JournalRelease,
         Self::JournalSize,
-        Self::AssumeDead,
     ];
 
     /// The program that can show it.

@@ -29,7 +29,6 @@ pub mod upgrade;
 pub use class::Class;
 pub use command::cached_writes::WritesReport;
 pub use command::configure::ConfigCommand;
-pub use command::freshness::{BeforeChange, ChangeOf, FreshnessCommand};
 pub use command::incident::IncidentCommand;
 pub use command::share_definition::{ShareConfig, ShareDefinition};
 pub use command::storage::StorageCommand;
@@ -79,3 +78,7 @@ pub use restore::{LeftBehind, RestoreError, RestoreOptions};
 pub use state::{Account, Loader, LocalRecords, State, StoredRecord};
 pub use state::{LeaseProfile, OpenProfile, Party};
 pub use {arbiter::blocked::LocalChange, command::late_writer::LATE_WRITERS_AT_ONCE};
+pub use {
+    arbiter::stale_caches::BeforeChange,
+    command::{ChangeOf, FreshnessCommand},
+};

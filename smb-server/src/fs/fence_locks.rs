@@ -25,9 +25,15 @@ const WRITES: AccessMask = AccessMask::WRITE_DATA.union(AccessMask::APPEND_DATA)
 
 /// Call it for a new or reclaimed handle.
 pub(crate) fn hold_later(server: &Arc<Server>, open: &Arc<Open>) {
-    let extras = open.below().ok().and_then(|file| file.extras());
     let writes = open.granted_access.intersects(WRITES) && !open.is_directory;
-    if writes && open.stream.is_none() && extras.is_some_and(|it| it.has_fence_locks()) {
+    // A file with a failover journal is on CephFS, and would wait for its merge here.
+    let file = (open.below().ok()).filter(|it| {
+        writes && open.stream.is_none() && !super::journal::wait::is_journaled(&***it)
+    });
+    if file
+        .and_then(|it| it.extras())
+        .is_some_and(|it| it.has_fence_locks())
+    {
         let task = hold(Arc::clone(server), Arc::clone(open));
         tokio::spawn(open.ended.clone().run_until_cancelled_owned(task));
     }

@@ -41,6 +41,7 @@ pub(crate) fn begin(server: &Arc<Server>, open: &Arc<Open>, grant: &Grant) {
     if has_journal || (is_kept(open) && server.store.with_state(has_locks)) {
         let state = open.optional();
         state.lacks_kernel_locks.store(true, Ordering::Release);
+        state.awaits_merge.store(has_journal, Ordering::Release);
         if has_journal || KernelLocks::are_used(open) {
             state
                 .has_kernel_locks
@@ -79,6 +80,7 @@ async fn guard_locks(server: Arc<Server>, open: Arc<Open>) {
     if !open.below().is_ok_and(|file| file.extras().is_some()) {
         return;
     }
+    (open.optional().awaits_merge).store(false, Ordering::Release);
     changes::watch(&server, &open);
     if !KernelLocks::are_used(&open) {
         return;

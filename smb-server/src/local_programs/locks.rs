@@ -120,7 +120,11 @@ impl<'a> KernelLocks<'a> {
     /// Tells whether the locks of an open are mirrored.
     pub(crate) fn are_used(open: &Open) -> bool {
         let has_extras = || open.file_with(LOCKS).is_ok_and(|it| it.extras().is_some());
+        // The storage blocks such a file. Its locks are mirrored after the merge.
+        let has_journal =
+            (open.optional_if_used()).is_some_and(|it| it.awaits_merge.load(Ordering::Acquire));
         open.stream.is_none()
+            && !has_journal
             && (had_some(open)
                 || open.tree.share.features().shared_use
                 || (!open.is_directory && has_extras()))

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use smb_types::{LeaseState, OplockLevel};
 
 use crate::arbiter::close;
+use crate::arbiter::stale_caches;
 use crate::class::Class;
-use crate::command::{IoKind, freshness};
+use crate::command::IoKind;
 use crate::effects::Effects;
 use crate::event::{BreakFailure, Event};
 use crate::id::{FileKey, LeaseId, LogTime, NodeId, OpenId};
@@ -346,7 +347,7 @@ pub(crate) fn lease_undeliverable(
         if !kept {
             close::take(state, fx, open);
         } else if !new.contains(LeaseState::WRITE) {
-            freshness::unacknowledged(state, open);
+            stale_caches::unacknowledged(state, open);
         }
     }
     state.edit_lease(file, id, |l| complete_break(l, new));
@@ -407,7 +408,7 @@ fn unanswered(state: &mut State, fx: &mut Effects, opens: &[OpenId]) -> bool {
     if revokes {
         opens.iter().for_each(|open| close::take(state, fx, *open));
     } else {
-        (opens.iter()).for_each(|open| freshness::unacknowledged(state, *open));
+        (opens.iter()).for_each(|open| stale_caches::unacknowledged(state, *open));
     }
     revokes
 }
@@ -494,7 +495,7 @@ pub(crate) fn break_oplock(
                 return Broken::Pending;
             }
             _ => {
-                freshness::unacknowledged(state, id);
+                stale_caches::unacknowledged(state, id);
                 state.edit_open(id, |o| {
                     o.oplock = Oplock {
                         level: new,

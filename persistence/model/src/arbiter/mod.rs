@@ -11,3 +11,4 @@ pub(crate) mod grant;
 mod io;
 pub(crate) mod lock;
 pub(crate) mod share_mode;
+pub(crate) mod stale_caches;

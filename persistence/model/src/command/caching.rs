@@ -2,8 +2,9 @@
 
 use smb_types::{ClientGuid, LeaseKey, LeaseState, NtStatus, OplockLevel};
 
+use crate::arbiter::stale_caches;
 use crate::arbiter::{breaks, close};
-use crate::command::{BreakTarget, IoKind, freshness};
+use crate::command::{BreakTarget, IoKind};
 use crate::effects::{CommandResult, Effects, owned, refuse, reject};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, LeaseId, OpenId};
@@ -64,7 +65,7 @@ pub(crate) fn lease_ack(
     };
     let wanted = lease.break_wanted;
     state.edit_lease(file, id, |l| breaks::complete_break(l, kept));
-    freshness::acknowledged(state, file, (None, Some(id)));
+    stale_caches::acknowledged(state, file, (None, Some(id)));
     fx.changed(file);
     breaks::follow_up(state, fx, file, id, wanted);
     Ok(Outcome::LeaseAcked { state: kept })
@@ -104,7 +105,7 @@ pub(crate) fn oplock_ack(
         }
     });
     if let Some(file) = open.file {
-        freshness::acknowledged(state, file, (Some(id), None));
+        stale_caches::acknowledged(state, file, (Some(id), None));
     }
     if !valid {
         return refuse(NtStatus::INVALID_OPLOCK_PROTOCOL);
@@ -150,7 +151,7 @@ pub(crate) fn undeliverable(
             match open.durability {
                 Durability::None | Durability::V1 | Durability::V2 => close::take(state, fx, id),
                 Durability::Resilient => {
-                    freshness::unacknowledged(state, id);
+                    stale_caches::unacknowledged(state, id);
                     state.edit_open(id, |o| {
                         o.oplock = Oplock {
                             level,

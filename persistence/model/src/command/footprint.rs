@@ -88,6 +88,18 @@ pub struct Footprint<'a> {
     pub releases: Releases<'a>,
 }
 
+const fn of_freshness(change: &crate::FreshnessCommand) -> (Subject<'static>, Barrier) {
+    use crate::FreshnessCommand as F;
+    match *change {
+        F::Change(open, _) | F::ProposeTime(open, ..) => {
+            (Subject::Open(open), Barrier::HoldersAndIo)
+        }
+        F::ChangedLocally(file, _) => (Subject::File(file), Barrier::Holders),
+        F::ConfirmTime(open, ..) => (Subject::OwnOpen(open), Barrier::Holders),
+        F::FinalTimes(session, _) => (Subject::Session(session), Barrier::Holders),
+    }
+}
+
 impl Command {
     /// The command's line in the table.
     #[must_use]
@@ -175,7 +187,7 @@ impl Command {
             Self::RecordHandle(handle) => plain(Subject::OwnOpen(handle.open)),
             Self::Fence(crate::FenceCommand::Locked(lock)) => plain(Subject::OwnOpen(lock.open)),
             Self::Freshness(change) => {
-                let (subject, barrier) = change.footprint();
+                let (subject, barrier) = of_freshness(change);
                 of(subject, barrier)
             }
             Self::BreakForIo { file, .. } | Self::DirectoryChanged { parent: file, .. } => {

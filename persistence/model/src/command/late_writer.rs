@@ -3,7 +3,6 @@
 
 use smb_types::AccessMask;
 
-use crate::command::node;
 use crate::effects::{CommandResult, Effects, live, owned, reject};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, NodeId, ShareId};
@@ -131,14 +130,13 @@ pub(crate) fn settle(
     Ok(Outcome::Done)
 }
 
-/// Ends an incarnation as `NodeEnd` does, and blocks the files that it may still change. Its opens
-/// add their files when they have their turn.
-pub(crate) fn end_unfenced(
+/// Blocks the files that an incarnation may still change, just before its end. Its opens add their
+/// files when they have their turn.
+pub(crate) fn block(
     state: &mut State,
     fx: &mut Effects,
     unfenced: &UnfencedNode,
-    at_most: u32,
-) -> CommandResult {
+) -> CommandResult<()> {
     let (id, fenced) = (unfenced.node, &unfenced.fenced_volumes);
     live(state, &mut Effects::new(fx.now), id, unfenced.incarnation)?;
     // The node may be removing these names.
@@ -164,7 +162,7 @@ pub(crate) fn end_unfenced(
         state.touch(RecordKey::UnfencedNode(id));
         fx.event(Event::FilesBlocked { node: id, on: true });
     }
-    node::end(state, fx, id, unfenced.incarnation, at_most)
+    Ok(())
 }
 
 /// There is evidence that an unfenced incarnation cannot write any more.

@@ -19,9 +19,11 @@ pub(crate) mod domain;
 pub(crate) mod durability;
 pub(crate) mod expire;
 pub mod fence;
+mod fence_command;
 pub mod footprint;
 mod format;
 pub(crate) mod freshness;
+mod freshness_command;
 pub(crate) mod group;
 pub(crate) mod handle_state;
 pub(crate) mod incident;
@@ -53,8 +55,9 @@ mod variants;
 pub mod volume;
 
 pub use address::AddressCommand;
-pub use fence::FenceCommand;
+pub use fence_command::FenceCommand;
 pub use footprint::{Barrier, Footprint, Releases, Subject};
+pub use freshness_command::{ChangeOf, FreshnessCommand};
 pub use request::{
     BreakTarget, DisconnectReason, Flush, IoKind, OpenRequest, ReclaimKind, ReclaimLease,
     ReclaimRequest, RequestedDurability, RequestedLease, RequestedOplock,

@@ -4,8 +4,9 @@ use smb_types::{AccessMask, NtStatus};
 
 use crate::ChangeOf;
 use crate::arbiter::create::{Verdict, arbitrate};
+use crate::arbiter::stale_caches;
 use crate::arbiter::{close, grant};
-use crate::command::{OpenRequest, claim, freshness, rename, replay};
+use crate::command::{OpenRequest, claim, rename, replay};
 use crate::effects::{CommandResult, Effects, live, refuse};
 use crate::id::{FileKey, OpenId, fold_path};
 use crate::outcome::Outcome;
@@ -75,7 +76,7 @@ pub(crate) fn reserve(state: &mut State, fx: &mut Effects, r: &OpenRequest) -> C
         } else {
             ChangeOf::Times
         };
-        freshness::change(state, fx, (key, of), (None, r.lease_id()));
+        stale_caches::change(state, fx, (key, of), (None, r.lease_id()));
         grant::enlist(state, id, key);
         fx.changed(key);
         interest(state, fx, id, r);

@@ -289,11 +289,13 @@ impl Loader {
             Record::FenceLock(r) => state.fence_locks.insert(r.open, r).is_none(),
             Record::JournalsBegun(r) => load_once(&mut state.journals_begun, r),
             Record::Journal(r) => state.journals.insert(r.file, r).is_none(),
-            Record::Lease(r) => {
-                self.leases.push(r);
-                true
-            }
+            Record::Lease(r) => self.insert_lease(r),
         }
+    }
+
+    fn insert_lease(&mut self, lease: (FileKey, Lease)) -> bool {
+        self.leases.push(lease);
+        true
     }
 
     fn insert_file(&mut self, mut file: Box<FileState>) -> bool {

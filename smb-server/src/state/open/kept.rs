@@ -110,6 +110,7 @@ impl OptionalState {
             links_to_list: _,
             has_kernel_locks: _,
             lacks_kernel_locks: _,
+            awaits_merge: _,
             has_lock_task: _,
             has_new_lock: _,
             has_awaited_stale_writes: _,

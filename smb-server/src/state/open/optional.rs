@@ -28,6 +28,8 @@ pub(crate) struct OptionalState {
     pub(crate) has_kernel_locks: AtomicBool,
     /// The records may have locks of it that the kernel lacks.
     pub(crate) lacks_kernel_locks: AtomicBool,
+    /// Its failover journal is not merged yet, so the kernel cannot take its locks.
+    pub(crate) awaits_merge: AtomicBool,
     /// A task guards its locks against local programs.
     pub(crate) has_lock_task: AtomicBool,
     /// Wakes that task.
