@@ -45,7 +45,7 @@ reads_no_old_data() {
 # Waits until machine N has logged a phase of a file's journal, and then for a delay. Makes a fault, ends it, and prints
 # the phase that it has hit: N PATH PHASE SECONDS FAULT
 second_fault() {
-  local n=$1 end=$((SECONDS + 120)) each readers=()
+  local n=$1 end=$((SECONDS + 120)) each reader
   phases "$1" "$2" >/dev/null || { echo "lab: $2 has got no journal" >&2; return 1; }
   until [[ $(phases "$1" "$2") == *"$3"* ]]; do ((SECONDS < end)) && sleep 0.03 || return; done
   sleep "$4"
@@ -58,11 +58,12 @@ second_fault() {
   esac
   phases "$1" "$2" | tail -n 1
   case $5 in
-    # Samba's client gets its answer only after the merge, and no local program gets the file before.
+    # Samba's client gets its answer only after the merge, and no program of that machine gets the file before.
     none)
-      for each in 1 2 3; do reads_no_old_data "$each" "$2" & readers+=($!); done
+      reads_no_old_data "$n" "$2" &
+      reader=$!
       smb "$n" share "allinfo $2" && phases "$1" "$2" | grep -q merged
-      for each in "${readers[@]}"; do wait "$each"; done
+      wait "$reader"
       ;;
     power-off) sleep 2 ;;
     # A process that is still exiting would not be started again.

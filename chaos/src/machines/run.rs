@@ -304,7 +304,8 @@ async fn end_unfenced(lab: &Lab, fault: Fault, machine: &str) -> anyhow::Result<
     let verb = match fault {
         Fault::Freeze => "thaw",
         Fault::RaftNetwork => "plug",
-        Fault::PowerLoss => "confirm-dead",
+        // The exit watcher dies too.
+        Fault::PowerLoss | Fault::CrashWithMount => "confirm-dead",
         // A process that dies on a file system of the kernel may have abandoned a change.
         Fault::Crash if lab.storage.is_emulated() => "confirm-dead",
         _ => return Ok(false),

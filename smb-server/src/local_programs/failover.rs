@@ -7,13 +7,12 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{Away, Command, FreshnessCommand, Grant, OpenId, SessionId, State};
-use smb_backend::{CephClient, Metadata};
+use persistence_model::{Command, FreshnessCommand, Grant, OpenId, SessionId, State};
+use smb_backend::Metadata;
 use smb_types::{FileTime, OplockLevel};
 
 use super::{KernelLocks, changes};
 use crate::{
-    access::Names,
     blocking::blocking,
     error::{Refusal, check_outcome},
     handle_records::is_kept,
@@ -86,10 +85,12 @@ async fn guard_locks(server: Arc<Server>, open: Arc<Open>) {
         return;
     }
     let (state, (mut quiet, longest)) = (open.optional(), QUIET);
+    let is_exact = has_exact_times(&open.tree.share);
     let lacks_time = |records: &State| {
         records.lock_count(open.open_id) > 0
             && records.last_change(open.open_id).is_none()
             && records.is_upgrade_finished()
+            && is_exact
     };
     loop {
         if state.lacks_kernel_locks.swap(false, Ordering::AcqRel) {
@@ -144,8 +145,12 @@ pub(crate) async fn record_final_times(
     opens: Vec<&Arc<Open>>,
 ) {
     let caches = |id| server.store.with_state(|state| state.caches_writes(id));
-    let is_due =
-        |open: &&Arc<Open>| open.watched.get().is_some() && is_kept(open) && caches(open.open_id);
+    let is_due = |open: &&Arc<Open>| {
+        open.watched.get().is_some()
+            && is_kept(open)
+            && caches(open.open_id)
+            && has_exact_times(&open.tree.share)
+    };
     let opens: Vec<_> = opens.into_iter().filter(is_due).cloned().collect();
     if opens.is_empty() {
         return;
@@ -171,36 +176,16 @@ pub(crate) async fn record_final_times(
     }
 }
 
-/// Tells whether the file of a reclaimed handle was written outside SMB while it was disconnected.
-/// `now` was read before this call: a client that has changed it has reset the record before.
-pub(crate) async fn has_missed_change(
-    (server, share): (&Server, &Share),
-    (open, away): (OpenId, Option<&Away>),
-    now: &Metadata,
-) -> bool {
-    let is_later = |state: &State| (state.last_change(open)).is_some_and(|it| now.last_write > it);
-    if !server.store.with_state(is_later) {
-        return false;
-    }
-    let is_ceph = |names: &Arc<Names>| CephClient::of(&names.capabilities().kind).is_some();
-    if share.names().is_some_and(is_ceph)
-        && away.is_none_or(|away| may_be_by_recovery(server, away, now.last_write))
-    {
-        return false;
-    }
-    server.store.catch_up().await.is_err() || server.store.with_state(is_later)
+/// Shared storage can give a file a later write time by itself: at a recovery, a heal, or when it
+/// writes a cache back.
+fn has_exact_times(share: &Share) -> bool {
+    (share.names()).is_some_and(|names| !names.capabilities().shared)
 }
 
-/// After the eviction of any writer, Ceph gives a file the latest time of its objects. That can be
-/// the time at which the MDS stored the file's path in the first object.
-fn may_be_by_recovery(server: &Server, away: &Away, written: FileTime) -> bool {
-    /// From a node's failure to its end in the records.
-    const DETECTION_MS: u64 = 5000;
-    let away_ms = server.store.log_time().0.saturating_sub(away.since.0) + DETECTION_MS;
-    let left_at = server.clock.now().0.saturating_sub(away_ms * 10_000);
-    written.0 < left_at
-        || server.store.with_state(|state| {
-            let mut evictions = state.storage_history().evictions.iter();
-            evictions.any(|it| it.node == Some(away.node))
-        })
+/// Tells whether the file of a reclaimed handle was written outside SMB while it was disconnected.
+/// `now` was read before this call: a client that has changed it has reset the record before.
+pub(crate) async fn has_missed_change(server: &Server, open: OpenId, now: &Metadata) -> bool {
+    let is_later = |state: &State| (state.last_change(open)).is_some_and(|it| now.last_write > it);
+    server.store.with_state(is_later)
+        && (server.store.catch_up().await.is_err() || server.store.with_state(is_later))
 }

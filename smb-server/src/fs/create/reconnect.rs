@@ -6,7 +6,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::{
-    Away, Command, DurableGrant, Grant, LeaseGrant, Open as Record, OpenId, Outcome, ReclaimKind,
+    Command, DurableGrant, Grant, LeaseGrant, Open as Record, OpenId, Outcome, ReclaimKind,
     ReclaimLease, ReclaimRequest, State,
 };
 use smb_types::{CreateAction, NtStatus};
@@ -105,8 +105,6 @@ async fn attempt(
             }
             journaled => journaled,
         };
-        let away = (caller.server().store)
-            .with_state(|state| state.open(OpenId(reconnect.persistent))?.away.clone());
         let command = Command::ReclaimOpen(Box::new(request(caller, params, reconnect)?));
         tracing::trace!(?command, "reconnect");
         match propose(caller, command, OpenId(reconnect.persistent)).await? {
@@ -120,7 +118,7 @@ async fn attempt(
                     }
                     _ => reopen(caller, grant.open)?,
                 };
-                return answer(caller, (grant, away), below).await;
+                return answer(caller, grant, below).await;
             }
             Outcome::OwnerAlive {
                 open,
@@ -344,19 +342,16 @@ fn with_locks(
 
 async fn answer(
     caller: &mut dyn Caller,
-    (mut grant, away): (Grant, Option<Box<Away>>),
+    mut grant: Grant,
     below: BackendHandle,
 ) -> Result<Opened, Refusal> {
     crate::fs::journal::wait::for_handle(caller, grant.file, &below.file).await?;
     interrupted_rename::settle(caller, &mut grant, &below).await?;
     let mut metadata = blocking(|| below.file.metadata())?;
     let is_real = !crate::fs::journal::wait::is_journaled(&*below.file);
-    let (at, open) = (
-        (&**caller.server(), &*caller.tree()?.share),
-        (grant.open, away.as_deref()),
-    );
     if below.has_lost_lock
-        || (is_real && local_programs::has_missed_change(at, open, &metadata).await)
+        || (is_real
+            && local_programs::has_missed_change(caller.server(), grant.open, &metadata).await)
     {
         tracing::warn!(
             path = grant.path,
