@@ -2,7 +2,8 @@
 //!
 //! All pages that show the same get the same rendering. The pause before the next one is
 //! [`PAUSES`] times as long as it kept a processor busy, for each page that is followed: however
-//! much there is to show, and to however many, it costs half a hundredth of a core.
+//! much there is to show, and to however many, it costs half a hundredth of a core. A page that has
+//! just been loaded ends the pause, and gets no rendering that is older than itself.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +20,7 @@ use axum::{
 };
 use futures::stream;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, futures::OwnedNotified, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -47,7 +48,24 @@ struct Sent {
     changed: u64,
 }
 
-type Rendering = Arc<Vec<Sent>>;
+#[derive(Default)]
+struct Rendering {
+    number: u64,
+    sections: Vec<Sent>,
+}
+
+/// The renderings for all pages that show the same.
+#[derive(Default)]
+struct Feed {
+    sender: watch::Sender<Rendering>,
+    /// The number of the last rendering that has begun.
+    begun: u64,
+    /// The first rendering of the page that has joined last.
+    awaited: u64,
+    joined: Arc<Notify>,
+}
+
+type Feeds = Arc<Mutex<BTreeMap<Key, Feed>>>;
 /// What a page shows, and whether with the buttons of operators.
 type Key = (String, bool);
 
@@ -56,7 +74,7 @@ pub(crate) struct Live {
     /// The node itself: views ask for nothing that viewers may not see.
     own: Api,
     stop: CancellationToken,
-    feeds: Arc<Mutex<BTreeMap<Key, watch::Sender<Rendering>>>>,
+    feeds: Feeds,
 }
 
 impl Live {
@@ -68,64 +86,63 @@ impl Live {
         }
     }
 
-    /// The renderings of a page; None when too many different ones are followed.
-    fn follow(&self, view: View, is_operator: bool) -> Option<watch::Receiver<Rendering>> {
+    /// The renderings of a page, and the number of the first that is not older than the page. None
+    /// when too many different pages are followed.
+    fn follow(&self, view: View, is_operator: bool) -> Option<(watch::Receiver<Rendering>, u64)> {
         let key = (view.address(), is_operator);
         let mut feeds = self.feeds.lock();
-        if let Some(feed) = feeds.get(&key) {
-            let mut receiver = feed.subscribe();
-            // It begins with everything that there is.
-            receiver.mark_changed();
-            return Some(receiver);
+        if !feeds.contains_key(&key) {
+            if feeds.len() >= FEEDS_MAX {
+                return None;
+            }
+            let own = self.own.as_role(is_operator);
+            let rendered = render(own, view, key.clone(), Arc::clone(&self.feeds));
+            tokio::spawn(self.stop.clone().run_until_cancelled_owned(rendered));
         }
-        if feeds.len() >= FEEDS_MAX {
-            return None;
-        }
-        let (sender, receiver) = watch::channel(Rendering::default());
-        feeds.insert(key.clone(), sender);
-        let (own, feeds) = (self.own.as_role(is_operator), Arc::clone(&self.feeds));
-        let rendered = render(own, view, key, feeds);
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(rendered));
-        Some(receiver)
+        let feed = feeds.entry(key).or_default();
+        feed.awaited = feed.begun + 1;
+        feed.joined.notify_waiters();
+        Some((feed.sender.subscribe(), feed.awaited))
     }
 }
 
 /// Renders a page again and again, until no page shows it.
-async fn render(
-    api: Api,
-    view: View,
-    key: Key,
-    feeds: Arc<Mutex<BTreeMap<Key, watch::Sender<Rendering>>>>,
-) {
-    let mut number = 0;
-    loop {
+async fn render(api: Api, view: View, key: Key, feeds: Feeds) {
+    while let Some((number, sender, joined)) = begin(&feeds, &key) {
         let (sections, busy) = timed(view.sections(&api)).await;
         let followed = u32::try_from(feeds.lock().len()).unwrap_or(u32::MAX);
+        let awaited = feeds.lock().get(&key).map_or(0, |feed| feed.awaited);
         if let Ok(sections) = sections {
-            number += 1;
-            let feeds = feeds.lock();
-            let Some(feed) = feeds.get(&key) else { return };
-            feed.send_if_modified(|before| {
-                let now = changed(before, sections, number);
-                let is_new = now.iter().any(|section| section.changed == number);
-                *before = Arc::new(now);
-                is_new
+            sender.send_if_modified(|last| {
+                let sections = changed(&last.sections, sections, number);
+                let is_new = sections.iter().any(|section| section.changed == number);
+                let is_awaited = last.number < awaited;
+                *last = Rendering { number, sections };
+                is_new || is_awaited
             });
         }
-        tokio::time::sleep(
-            busy.saturating_mul(PAUSES.saturating_mul(followed))
-                .clamp(PAUSE_MIN, PAUSE_MAX),
-        )
-        .await;
-        let mut feeds = feeds.lock();
-        if feeds
-            .get(&key)
-            .is_none_or(|feed| feed.receiver_count() == 0)
-        {
-            feeds.remove(&key);
-            return;
+        let pause = busy.saturating_mul(PAUSES.saturating_mul(followed));
+        tokio::time::sleep(PAUSE_MIN).await;
+        tokio::select! {
+            () = tokio::time::sleep(pause.min(PAUSE_MAX).saturating_sub(PAUSE_MIN)) => {}
+            () = joined => {}
+            () = sender.closed() => {}
         }
     }
+}
+
+/// Begins the next rendering: its number, its destination, and a future that ends when a page joins
+/// too late for it. Removes a feed that no page follows.
+fn begin(feeds: &Feeds, key: &Key) -> Option<(u64, watch::Sender<Rendering>, OwnedNotified)> {
+    let mut feeds = feeds.lock();
+    let feed = feeds.get_mut(key)?;
+    if feed.sender.is_closed() {
+        feeds.remove(key);
+        return None;
+    }
+    feed.begun += 1;
+    let joined = Arc::clone(&feed.joined).notified_owned();
+    Some((feed.begun, feed.sender.clone(), joined))
 }
 
 /// The sections, with the numbers of the renderings in which they changed.
@@ -164,11 +181,12 @@ pub(crate) async fn stream(
     let Some(view) = View::of_address(of) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let Some(receiver) = dashboard.live.follow(view, api.is_operator()) else {
+    let Some((receiver, first)) = dashboard.live.follow(view, api.is_operator()) else {
         return last_word("still");
     };
     let following = Following {
         receiver,
+        first,
         seen: 0,
         api,
         checked: Instant::now(),
@@ -194,6 +212,8 @@ fn last_word(event: &str) -> Response {
 /// One open page.
 struct Following {
     receiver: watch::Receiver<Rendering>,
+    /// Renderings before this one may be older than the page.
+    first: u64,
     /// The newest rendering that it has.
     seen: u64,
     api: Api,
@@ -225,13 +245,14 @@ impl Following {
             }
             self.checked = Instant::now();
         }
-        let rendering = Arc::clone(&self.receiver.borrow_and_update());
-        let news = rendering
-            .iter()
-            .filter(|section| section.changed > self.seen);
-        let text: String = news.map(|section| &*section.text).collect();
-        let newest = rendering.iter().map(|section| section.changed).max();
-        self.seen = newest.unwrap_or(self.seen);
+        let rendering = self.receiver.borrow_and_update();
+        let mut text = String::new();
+        if rendering.number >= self.first {
+            let sections = rendering.sections.iter();
+            let news = sections.filter(|section| section.changed > self.seen);
+            text.extend(news.map(|section| &*section.text));
+            self.seen = rendering.number;
+        }
         // A comment: the browser sees that the node is there.
         Some(if text.is_empty() {
             ":\n\n".to_owned()

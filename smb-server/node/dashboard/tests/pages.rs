@@ -9,7 +9,7 @@ use std::sync::{
 
 use axum::{
     Json, Router,
-    body::{Body, to_bytes},
+    body::{Body, BodyDataStream, to_bytes},
     extract::Request,
     http::{Extensions, Response, StatusCode, header},
     routing::{get, post},
@@ -170,22 +170,43 @@ async fn only_an_operators_own_page_changes_anything() {
     }
 }
 
+async fn follow(pages: &Router) -> BodyDataStream {
+    let live = ask(pages, "GET /live?of=/load", "viewer", &[], "").await;
+    live.into_body().into_data_stream()
+}
+
+async fn next_sections(events: &mut BodyDataStream) {
+    while !events
+        .next()
+        .await
+        .unwrap()
+        .unwrap()
+        .starts_with(b"data: {")
+    {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_gets_no_rendering_from_before_it_was_loaded() {
+    let asked: Arc<Asked> = Arc::default();
+    let pages = pages(&asked);
+    let mut early = follow(&pages).await;
+    next_sections(&mut early).await;
+    let before = asked.load.load(Ordering::Relaxed);
+    let mut late = follow(&pages).await;
+    next_sections(&mut late).await;
+    assert_eq!(asked.load.load(Ordering::Relaxed), before + 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn fifty_open_pages_are_rendered_once() {
     let asked: Arc<Asked> = Arc::default();
     let pages = pages(&asked);
     let mut open = Vec::new();
     for _ in 0..50 {
-        let live = ask(&pages, "GET /live?of=/load", "viewer", &[], "").await;
-        let mut events = live.into_body().into_data_stream();
-        // A late one begins with what the others have.
-        loop {
-            let event = events.next().await.unwrap().unwrap();
-            if event.starts_with(b"data: {") {
-                break;
-            }
-        }
-        open.push(events);
+        open.push(follow(&pages).await);
+    }
+    for events in &mut open {
+        next_sections(events).await;
     }
     assert_eq!(asked.load.load(Ordering::Relaxed), 1);
     // A token that is not good any more, and a page that there is not.

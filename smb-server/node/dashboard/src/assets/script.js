@@ -7,6 +7,8 @@ const lost = document.getElementById("lost");
 const others = () =>
   [...document.querySelectorAll('#nodes a[href^="https:"]')].filter((a) => a.host !== location.host);
 let source = null;
+// By section: the timer of a replacement that waits for the end of a click.
+const delayed = new Map();
 
 function showLocalTime(root) {
   for (const time of root.querySelectorAll("time[datetime]")) {
@@ -24,9 +26,10 @@ function showLocalTime(root) {
 function replace({ id, html }) {
   const section = document.getElementById(id);
   if (!section) return;
+  clearTimeout(delayed.get(id));
   // A click on its way would be lost.
   if (section.matches(":active")) {
-    setTimeout(replace, 300, { id, html });
+    delayed.set(id, setTimeout(replace, 300, { id, html }));
     return;
   }
   const next = document.createElement("template");
