@@ -253,8 +253,8 @@ case $verb in
   restart-server) restart_server ;;
   recover) recover "$1" ;;
   fenced) for n in 1 2 3; do node_log "$n"; done | grep -cE 'node fenced|CephFS sessions? evicted' || true ;;
-  journals) for n in 1 2 3; do ! is_on "$n" || node_log "$n"; done | grep -c 'served from a failover journal' || true ;;
-  keep-logs) mkdir -p "$1" && for n in 1 2 3; do ! is_on "$n" || node_log "$n" >"$1/node-$n.log"; done ;;
+  journals) for n in 1 2 3; do ! answers "$n" || node_log "$n"; done | grep -c 'served from a failover journal' || true ;;
+  keep-logs) mkdir -p "$1" && for n in 1 2 3; do ! answers "$n" || node_log "$n" >"$1/node-$n.log"; done ;;
   log) node_log "$1" | tail -n "${LOG_LINES:-25}" ;;
   *) sed -n '2,/^set /s/^# \?//p' "$0" >&2 && exit 64 ;;
 esac

@@ -41,5 +41,6 @@ power_off() {
 }
 
 # The machine's own processes are the only ones that it sees.
+answers() { is_on "$1"; }
 freeze() { at "$1" 'kill -STOP -1'; }
 thaw() { at "$1" 'kill -CONT -1'; }

@@ -6,6 +6,8 @@
 FENCE_TIMEOUT_MS=180000
 
 is_on() { [ -e "$LAB/m$1/pid" ]; }
+# A frozen guest would never answer.
+answers() { is_on "$1" && [[ $(ps -o stat= -p "$(cat "$LAB/m$1/pid")") != T* ]]; }
 
 at() {
   local serial=$LAB/m$1/serial command
