@@ -11,9 +11,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use persistence_model::{
     Command, FenceCommand, FileKey, Incarnation, LATE_WRITERS_AT_ONCE, LateWriter, LocalChange,
-    OpenRequest, Outcome, ShareId, State, WithLocks,
+    OpenRequest, Outcome, RequestedDurability, ShareId, State, WithLocks,
 };
-use tokio::time::{Instant, sleep};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::propose::Proposer;
 use crate::error::StoreError;
@@ -25,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// An announced file that is not opened for so long is given up.
 const IDLE: Duration = Duration::from_secs(2);
 /// A file is announced after so many opens for changes, each within [`IDLE`] of the last.
-const OPENS_MIN: u32 = 8;
+const OPENS_MIN: u32 = 2;
 /// Files whose opens are counted, and files that are announced.
 const FILES_MAX: usize = 4096;
 /// Longest wait for one command.
@@ -33,7 +34,11 @@ const PROPOSE_MAX: Duration = Duration::from_secs(5);
 
 /// The files that this node opens for changes again and again.
 #[derive(Default)]
-pub(crate) struct ChangedFiles(Mutex<Files>);
+pub(crate) struct ChangedFiles {
+    files: Mutex<Files>,
+    /// Ends the pause between two rounds.
+    is_wanted: Notify,
+}
 
 #[derive(Default)]
 struct Files {
@@ -65,7 +70,7 @@ impl ChangedFiles {
         let LocalChange::File(file) = change else {
             return false;
         };
-        let mut files = self.0.lock();
+        let mut files = self.files.lock();
         let used = files.announced.get_mut(&file);
         // The records end with their incarnation.
         let used = used.filter(|_| state.is_late_writer(node.id, file));
@@ -74,16 +79,22 @@ impl ChangedFiles {
 
     /// Counts an open that goes through the log.
     pub(super) fn count(&self, node: &LocalNode, request: &OpenRequest) {
-        let is_useful = |state: &State, file| {
-            let is_own = (state.holder_of(file)).is_some_and(|(_, it)| it.node == node.id);
-            is_own && state.blocks_files() && !needs_no_record(node, state)
-        };
-        let file = request.file.filter(|_| request.may_change());
-        let Some(file) = file.filter(|file| node.with_state(|state| is_useful(state, *file)))
-        else {
+        let Some(file) = request.file.filter(|_| request.may_change()) else {
             return;
         };
-        let (file, now, mut files) = (file.unnamed(), Instant::now(), self.0.lock());
+        // The log decides every persistent open.
+        let is_persistent = matches!(request.durability, RequestedDurability::Persistent { .. });
+        let (is_useful, is_own) = node.with_state(|state| {
+            let is_own = (state.holder_of(file)).is_some_and(|(_, it)| it.node == node.id);
+            (
+                state.blocks_files() && !needs_no_record(node, state),
+                is_own,
+            )
+        });
+        if is_persistent || !is_useful {
+            return;
+        }
+        let (file, now, mut files) = (file.unnamed(), Instant::now(), self.files.lock());
         if files.counted.len() >= FILES_MAX {
             files.counted.clear();
         }
@@ -92,16 +103,17 @@ impl ChangedFiles {
         *last = now;
         let is_frequent = *opens >= OPENS_MIN;
         let has_room = files.announced.len() + files.wanted.len() < FILES_MAX;
-        if is_frequent && has_room && !files.announced.contains_key(&file) {
+        if is_frequent && is_own && has_room && !files.announced.contains_key(&file) {
             files.counted.remove(&file);
             (files.wanted).insert(file, (request.share, request.path.clone()));
             node.replica.has_late_writers.notify_one();
+            self.is_wanted.notify_one();
         }
     }
 
     /// Stops using the files that are idle, and returns the others.
     fn in_use(&self) -> BTreeSet<FileKey> {
-        let mut files = self.0.lock();
+        let mut files = self.files.lock();
         files.announced.retain(|_, used| used.elapsed() < IDLE);
         files.announced.keys().copied().collect()
     }
@@ -119,24 +131,31 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
     loop {
         node.replica.has_late_writers.notified().await;
         while let Some(by) = node.live_incarnation(node.id) {
-            let is_wanted = !proposer.changed_files.0.lock().wanted.is_empty();
+            let is_wanted = !proposer.changed_files.files.lock().wanted.is_empty();
             if !is_wanted && !node.with_state(has_records) {
                 break;
             }
-            let round = async {
-                announce(&proposer, by).await?;
-                settle(&proposer, by).await
-            };
-            if let Err(error) = round.await {
+            if let Err(error) = round(&proposer, by).await {
                 tracing::debug!(%error, "the files that this node may change are not updated yet");
+                sleep(PAUSE).await;
             }
-            sleep(PAUSE).await;
         }
     }
 }
 
+/// Announces files as soon as they are wanted, and settles the idle ones after a pause. Both never
+/// overlap: a file that was just announced would look idle.
+async fn round(proposer: &Arc<Proposer>, by: Incarnation) -> Result<(), StoreError> {
+    let (end, is_wanted) = (Instant::now() + PAUSE, &proposer.changed_files.is_wanted);
+    announce(proposer, by).await?;
+    while Instant::now() < end && timeout_at(end, is_wanted.notified()).await.is_ok() {
+        announce(proposer, by).await?;
+    }
+    settle(proposer, by).await
+}
+
 async fn announce(proposer: &Proposer, by: Incarnation) -> Result<(), StoreError> {
-    let wanted = std::mem::take(&mut proposer.changed_files.0.lock().wanted);
+    let wanted = std::mem::take(&mut proposer.changed_files.files.lock().wanted);
     let wanted = wanted.into_iter().take(LATE_WRITERS_AT_ONCE);
     let files: Vec<_> = wanted.map(|(file, it)| (file, it.0, it.1)).collect();
     if files.is_empty() {
@@ -146,7 +165,7 @@ async fn announce(proposer: &Proposer, by: Incarnation) -> Result<(), StoreError
     let node = proposer.node.id;
     if propose(proposer, FenceCommand::MayChange { node, by, files }).await? == Outcome::Done {
         let used = keys.into_iter().map(|file| (file, Instant::now()));
-        proposer.changed_files.0.lock().announced.extend(used);
+        proposer.changed_files.files.lock().announced.extend(used);
     }
     Ok(())
 }
