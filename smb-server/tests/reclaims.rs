@@ -2,6 +2,8 @@
 #![allow(missing_docs, reason = "a test")]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod old_file_ids;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -218,22 +220,6 @@ async fn a_repeated_close_is_told_to_try_again_while_the_handle_is_recorded() {
     client.close(file_id).await;
     let repeated = client.ask(Command::Close, close(file_id)).await;
     assert_eq!(repeated.0.status(), NtStatus::FILE_CLOSED);
-}
-
-#[tokio::test]
-async fn only_its_own_client_closes_a_handle_without_reclaiming_it() {
-    let (scene, client) = Scene::new(0, &[]).await;
-    let own = scene.reconnect(client).await;
-    let other = Machine::new(&scene.rig, 2, "data").await;
-    for (mut client, stays) in [(other, true), (own, false)] {
-        let answer = client.ask(Command::Close, close(scene.file_id)).await;
-        assert_eq!(answer.0.status(), NtStatus::FILE_CLOSED);
-        let open = OpenId(scene.file_id.persistent);
-        assert_eq!(
-            (scene.rig.store).with_state(|it| it.open(open).is_some()),
-            stays
-        );
-    }
 }
 
 #[tokio::test]

@@ -244,7 +244,13 @@ impl Run {
                 answer(machine.set(&request).await.map(nothing))
             }
             Request::Lock(offset, flags) => {
-                let request = lock(file_id, offset, flags);
+                // MS-SMB2 3.2.4.19: through a persistent handle, each request has a new sequence.
+                let number = u8::try_from(self.answers.len()).unwrap();
+                let request = LockRequest {
+                    lock_sequence_index: u32::from(number % 64) + 1,
+                    lock_sequence_number: number / 64,
+                    ..lock(file_id, offset, flags)
+                };
                 self.ask(Command::Lock, |out| request.encode(out)).await
             }
             Request::FetchKey => {

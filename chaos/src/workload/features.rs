@@ -86,6 +86,8 @@ pub enum Feature {
     AppInstances,
     /// Many handles on one file, and a parent disk that all clients only read
     Crowd,
+    /// Persistent handles are used by their old FileId, before a reclaim or without one
+    OldIds,
 }
 
 impl Feature {

@@ -110,6 +110,22 @@ fn every_lost_handle_is_an_event_and_a_persistent_one_is_an_incident() {
 }
 
 #[test]
+fn a_directory_that_its_client_never_reclaims_is_no_incident() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    let directory = OpenRequest {
+        is_directory: true,
+        ..request(at).persistent(1)
+    };
+    let open = w.opened(directory).open;
+    w.kill(1);
+    let deadline = w.state.open(open).unwrap().expires_at().unwrap();
+    w.state.apply(deadline, &Command::Expire { at_most: 10 });
+    assert!(w.state.open(open).is_none());
+    assert_eq!(w.state.incidents().lost_handles, 0);
+}
+
+#[test]
 fn the_bytes_stay() {
     let crashed = Crashed {
         node: NODE,

@@ -122,6 +122,14 @@ fn following_folder_links_needs_level_9() {
 }
 
 #[test]
+fn advisory_locks_need_level_9() {
+    let command = Command::ShareOptionSet(ShareId(1), ShareOption::AdvisoryLocks, true);
+    assert_eq!(command.format(), 9);
+    let line = hex::encode(codec::encode_command(&command)) + "\n";
+    assert_eq!(compare("advisory-locks.hex", &line), line);
+}
+
+#[test]
 fn the_choice_about_pipes_over_quic_needs_level_seven() {
     let (mut w, mut lines) = (World::new(), String::new());
     assert_eq!(w.state.quic_pipes(), None);

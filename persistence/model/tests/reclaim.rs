@@ -574,3 +574,37 @@ fn a_break_that_waited_is_counted_after_the_answer() {
     });
     assert_eq!((grant.lease.unwrap().epoch, announced), (1, Some(2)));
 }
+
+#[test]
+fn an_old_file_id_reclaims_for_its_own_client_and_user_and_leaves_the_lease_alone() {
+    let mut w = World::new();
+    let a = w.session(1, 1);
+    let open = w.opened(request(a).persistent(1).leased(1, RH)).open;
+    assert_eq!(w.lock(a, open, 0, 1, true), Outcome::LockGranted);
+    w.kill(1);
+    let (lease, b, mut other) = (w.lease(1, 1), w.session(1, 2), w.session(3, 2));
+    let by_old_id = |at| ReclaimRequest {
+        kind: ReclaimKind::OldFileId,
+        ..reconnect(at, open, 0, None)
+    };
+    let not_found = Outcome::Refused(NtStatus::OBJECT_NAME_NOT_FOUND);
+    let other_client = ReclaimRequest {
+        client_guid: guid(9),
+        ..by_old_id(b)
+    };
+    assert_eq!(w.reclaim(other_client), not_found);
+    other.client = 1;
+    let other_user = ReclaimRequest {
+        user: user(3),
+        ..by_old_id(other)
+    };
+    assert_eq!(w.reclaim(other_user), not_found);
+    assert!(matches!(w.reclaim(by_old_id(b)), Outcome::Reclaimed(_)));
+    let after = w.lease(1, 1);
+    assert_eq!((after.state, after.epoch), (RH, lease.epoch));
+
+    let command = Command::ReclaimOpen(Box::new(by_old_id(b)));
+    assert_eq!(command.format(), 9);
+    let line = hex::encode(codec::encode_command(&command)) + "\n";
+    assert_eq!(crate::golden::compare("old-file-id.hex", &line), line);
+}

@@ -105,8 +105,8 @@ pub(crate) async fn wait_for_earlier(caller: &dyn Caller, id: OpenId) -> Result<
     }
 }
 
-/// Closes a disconnected persistent handle of the caller's client. Linux sends its CLOSE without
-/// reclaiming the handle, which would then keep that client from the file until the timeout.
+/// Closes a disconnected persistent handle of the caller's client, which a CLOSE with its old FileId
+/// cannot reclaim during a rolling upgrade. It would keep that client from the file until the timeout.
 ///
 /// # Errors
 /// The records do not answer.
@@ -114,15 +114,9 @@ pub(crate) async fn close_disconnected(caller: &dyn Caller, open: OpenId) -> Res
     let (Some(user), Ok(tree)) = (caller.session()?.user(), caller.tree()) else {
         return Ok(());
     };
-    let own = (
-        caller.connection().client_guid(),
-        &user.sid,
-        tree.share.share_id,
-    );
+    let (client, share) = (caller.connection().client_guid(), tree.share.share_id);
     let is_own = |record: &persistence_model::Open| {
-        record.is_persistent()
-            && record.is_detached()
-            && (record.client_guid, &*record.user, record.share) == own
+        record.is_detached() && record.is_persistent_handle_of(client, &user.sid, share)
     };
     if (caller.server().store).with_state(|state| state.open(open).is_some_and(is_own)) {
         caller.server().propose(Command::OpenClose { open }).await?;

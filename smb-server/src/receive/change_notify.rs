@@ -24,7 +24,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         return Err(Refusal::invalid("longer than MaxTransactSize"));
     }
     ctx.check_charge(0, u64::from(request.output_buffer_length))?;
-    let open = ctx.open(request.file_id)?;
+    let open = ctx.open(request.file_id).await?;
     if !ctx.server.config.change_notify {
         return Err(Refusal::new(
             NtStatus::NOT_IMPLEMENTED,

@@ -11,7 +11,7 @@ use crate::{blocking::blocking, error::Refusal, fs, send::Response, state::Open}
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
     let request = CloseRequest::decode(&ctx.message)?;
     let under_way = Refusal::new(NtStatus::FILE_CLOSED, "a CLOSE of this open is under way");
-    let begun = (ctx.open(request.file_id))
+    let begun = (ctx.open(request.file_id).await)
         .and_then(|open| open.begin_close().then_some(open).ok_or(under_way));
     let open = match begun {
         Err(refusal) if refusal.status == NtStatus::FILE_CLOSED => {

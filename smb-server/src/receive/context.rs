@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use persistence_model::OpenId;
 use smb_proto::{Command, Header};
 use smb_types::{Dialect, FileId, NtStatus};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
@@ -13,7 +14,7 @@ use super::verify::Verified;
 use crate::{
     access::Asker,
     error::{Disconnect, Refusal},
-    fs::parent_lease,
+    fs::{create::old_file_id, parent_lease},
     limits::Limit,
     send::{
         interim::interim,
@@ -216,14 +217,17 @@ impl RequestContext {
     /// FILE_CLOSED, the status of a failed CREATE before, or FILE_NOT_AVAILABLE by the channel
     /// sequence.
     // MS-SMB2 3.3.5.2.7.2, 3.3.5.2.10
-    // Both halves of the id must match, and the open must belong to the request's tree.
-    pub fn open(&mut self, file_id: FileId) -> Result<Arc<Open>, Refusal> {
+    // Both halves of the id must match, but for the old id of a persistent handle. The open must
+    // belong to the request's tree.
+    pub async fn open(&mut self, file_id: FileId) -> Result<Arc<Open>, Refusal> {
         let file_id = self.resolve(file_id)?;
-        let found = self
-            .session()?
-            .open(file_id)
-            .filter(|open| !open.is_revoked());
-        let Some(open) = found else {
+        let found = match self.session()?.open(file_id) {
+            None => Box::pin(old_file_id::find(self, OpenId(file_id.persistent)))
+                .await
+                .inspect_err(|refusal| self.chain.failed = Some(refusal.status))?,
+            found => found,
+        };
+        let Some(open) = found.filter(|open| !open.is_revoked()) else {
             // Related requests that follow mean the same missing file.
             self.chain.failed = Some(NtStatus::FILE_CLOSED);
             return Err(Refusal::new(

@@ -21,6 +21,7 @@ use crate::{
     local_programs::{self, KernelLocks, LockHolder},
     send::Response,
     state::{Open, SessionState, Wait},
+    store::StoreExt as _,
 };
 
 /// Highest index of the lock sequence array.
@@ -47,7 +48,7 @@ enum Kind {
 // The first element says whether the list locks or unlocks.
 pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal> {
     let request = LockRequest::decode(&ctx.message)?;
-    let open = ctx.open(request.file_id)?;
+    let open = ctx.open(request.file_id).await?;
     open.view()?;
     if open.is_directory {
         return Err(Refusal::invalid("directories cannot be locked"));
@@ -64,6 +65,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         .first()
         .ok_or(Refusal::invalid("LockCount is zero"))?;
     match kind(first.flags) {
+        _ if sequence.is_none() && is_repetition(ctx, &open, &request.locks) => {}
         Kind::Unlock => unlock(ctx, &open, &request.locks, sequence).await?,
         // An expired session may give back what it has, not take more.
         Kind::Lock { .. } if ctx.session()?.state() == SessionState::Expired => {
@@ -76,6 +78,34 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         Kind::Invalid => return Err(Refusal::invalid("the flags of the first element")),
     }
     Ok(Response::success(|out| LockResponse.encode(out)))
+}
+
+/// Tells whether the first request after a reclaim has been carried out before, and its answer lost.
+// MS-SMB2 3.2.4.19
+// deviation: Linux sends no lock sequence, so its repeated lock would wait for itself. It weighs the
+// locks of one handle itself. A request that is no replay counts only if it would wait for ever.
+fn is_repetition(ctx: &RequestContext, open: &Open, list: &[LockElement]) -> bool {
+    if (open.reclaimed()).is_none_or(|it| it.has_seen_lock.swap(true, Ordering::AcqRel)) {
+        return false;
+    }
+    ctx.server.store.with_state(|state| {
+        list.iter().all(|element| {
+            let range = (element.offset, element.length);
+            let mut held = (state.locks_near(open.open_id, element.offset, element.length))
+                .filter(|lock| (lock.offset, lock.length) == range);
+            match kind(element.flags) {
+                Kind::Lock {
+                    exclusive,
+                    fail_immediately,
+                } => {
+                    (ctx.header.is_replay() || (exclusive && !fail_immediately))
+                        && held.any(|it| it.exclusive == exclusive)
+                }
+                Kind::Unlock => !open.is_posix() && held.next().is_none(),
+                Kind::Invalid => false,
+            }
+        }) && state.open(open.open_id).is_some()
+    })
 }
 
 /// MS-SMB2 2.2.26.1

@@ -61,7 +61,7 @@ async fn lease(ctx: &mut RequestContext, acknowledged: LeaseBreakAck) -> Result<
 // MS-SMB2 3.3.5.22.1
 // A level that no oplock has ends the oplock, and so does one that the records find wrong.
 async fn oplock(ctx: &mut RequestContext, acknowledged: OplockBreak) -> Result<Response, Refusal> {
-    let open = ctx.open(acknowledged.file_id)?;
+    let open = ctx.open(acknowledged.file_id).await?;
     let level = OplockLevel::from_wire(acknowledged.oplock_level);
     let command = Command::OplockAck {
         open: open.open_id,

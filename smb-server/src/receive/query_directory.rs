@@ -43,7 +43,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         return Err(Refusal::invalid("longer than MaxTransactSize"));
     }
     ctx.check_charge(0, u64::from(request.output_buffer_length))?;
-    let open = ctx.open(request.file_id)?;
+    let open = ctx.open(request.file_id).await?;
     let is_posix = request.information_class == posix::CLASS && open.is_posix();
     // The POSIX class needs of an entry what this one does.
     let class = DirectoryClass::from_wire(request.information_class);

@@ -24,7 +24,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         return Err(Refusal::invalid("longer than MaxReadSize"));
     }
     ctx.check_charge(0, u64::from(request.length))?;
-    let open = ctx.open(request.file_id)?;
+    let open = ctx.open(request.file_id).await?;
     let length = usize::try_from(request.length).unwrap_or(usize::MAX);
     if let Some(pipe) = open.pipe().map(Arc::clone) {
         return from_pipe(ctx, &open, &pipe, length).await;

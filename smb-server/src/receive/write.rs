@@ -16,7 +16,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         return Err(Refusal::invalid("longer than MaxWriteSize"));
     }
     ctx.check_charge(length, 0)?;
-    let open = ctx.open(request.file_id)?;
+    let open = ctx.open(request.file_id).await?;
     let wants_stable = request.flags.intersects(known_flags(ctx.dialect()));
     if let Some(pipe) = open.pipe().map(Arc::clone) {
         if wants_stable {

@@ -58,6 +58,7 @@ pub(crate) struct Features {
     /// The same patterns, for storage that folds names.
     pub(crate) loose_veto: LoosePatterns,
     pub(crate) follows_folder_links: bool,
+    pub(crate) has_advisory_locks: bool,
     pub(crate) recycle: Recycle,
     pub(crate) offline_caching: Option<OfflineCaching>,
     /// 0: no limit.
@@ -104,6 +105,7 @@ impl Features {
                     (Patterns::of(patterns), LoosePatterns::of(patterns));
             }
             ShareOption::FollowFolderLinks => self.follows_folder_links = true,
+            ShareOption::AdvisoryLocks => self.has_advisory_locks = true,
             ShareOption::Recycle => self.recycle.is_on = true,
             ShareOption::RecycleDays(days) => self.recycle.days = *days,
             ShareOption::RecycleExclude(patterns) => self.recycle.exclude = Patterns::of(patterns),

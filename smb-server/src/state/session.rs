@@ -19,6 +19,7 @@ use smb_auth::{
 use smb_proto::apple::AppleCapabilities;
 use smb_types::{ClientGuid, Dialect, FileId};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::access::Token;
 
@@ -128,6 +129,8 @@ pub struct Session {
     pub(crate) reserving: Arc<()>,
     /// Opens that the records gave to this session by a reclaim that then timed out.
     pub(crate) unanswered_reclaims: Mutex<BTreeSet<OpenId>>,
+    /// The handles that a request is reclaiming. A token fires when that request is done.
+    pub(crate) reclaim_turns: Mutex<BTreeMap<OpenId, CancellationToken>>,
     /// Set once.
     security: OnceLock<Security>,
     /// Session.SecurityContext; set with the keys, and again by each renewal.
@@ -175,6 +178,7 @@ impl Session {
             is_of_operator: false,
             reserving: Arc::new(()),
             unanswered_reclaims: Mutex::default(),
+            reclaim_turns: Mutex::default(),
             security: OnceLock::new(),
             user: RwLock::new(None),
             logon_address: OnceLock::new(),

@@ -1,8 +1,10 @@
 //! What becomes of a client's handles and requests when it loses its session.
 
-use smb_types::{Guid, NtStatus};
+use futures::future::{OptionFuture, join};
+use smb_types::{Guid, NtStatus, OplockLevel};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::super::Feature;
 use super::super::link::Link;
 use super::super::wire::{self, Promise};
 use super::Client;
@@ -87,13 +89,34 @@ impl Client<'_> {
 
     /// The final answer to a reclaim. None: another node may give one.
     async fn reclaim(&mut self, link: &Link, at: usize) -> Option<Result<(), ClientError>> {
+        // The break of an oplock would name an id that the client does not know.
+        let granted = &self.handles[at].granted;
+        let by_old_id = granted.promise == Promise::Persistent
+            && granted.reclaim.requested_oplock_level != OplockLevel::Batch.to_wire()
+            && self.draw.sometimes(Feature::OldIds, 2);
+        let by_create = !by_old_id || self.draw.random.one_in(2);
         let (workload, held) = (self.recorder.workload, &mut self.handles[at]);
         let again = Try {
             replay: false,
             channel_sequence: self.sequence,
         };
         loop {
-            let sent = wire::reclaim(link.tree(held.is_inner), &mut held.granted, again);
+            let (tree, old_id) = (link.tree(held.is_inner), held.granted.file);
+            held.granted.caches_writes &= by_create;
+            let used = OptionFuture::from(by_old_id.then(|| tree.query_standard(old_id, again)));
+            let reclaimed = by_create.then(|| wire::reclaim(tree, &mut held.granted, again));
+            let sent = async {
+                let (used, reclaimed) = join(used, OptionFuture::from(reclaimed)).await;
+                // Only the result of a CREATE tells whether it has to be sent again.
+                match (used, reclaimed) {
+                    (Some(Err(error)), Some(Ok(()))) if error.remedy() == Remedy::GiveUp => {
+                        Err(error)
+                    }
+                    (used, reclaimed) => {
+                        reclaimed.or(used.map(|it| it.map(drop))).unwrap_or(Ok(()))
+                    }
+                }
+            };
             let error = match timeout(workload.patience, sent).await {
                 Ok(Ok(())) => return Some(Ok(())),
                 Ok(Err(error)) => error,
@@ -115,7 +138,10 @@ impl Client<'_> {
         let held = &self.handles[at];
         let close = Input::Through(held.opening.handle, Request::Close);
         let closing = self.pending.iter().position(|it| it.planned.input == close);
-        let is_gone = error.status() == Some(NtStatus::OBJECT_NAME_NOT_FOUND);
+        let is_gone = matches!(
+            error.status(),
+            Some(NtStatus::OBJECT_NAME_NOT_FOUND | NtStatus::FILE_CLOSED)
+        );
         let has_faults = self.recorder.workload.has_faults;
         let is_promised = match held.granted.promise {
             _ if self.may_be_taken(held) => false,

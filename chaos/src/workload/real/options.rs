@@ -84,8 +84,9 @@ pub(super) fn commands(features: &Features, is_ca: bool) -> [String; 3] {
 mod tests {
     use super::*;
 
-    /// Under these, a client can keep no handle, or make no change.
-    const NOT_DRAWN: [&str; 2] = ["path", "read-only"];
+    /// Under the first two, a client can keep no handle, or make no change. The model's locks are
+    /// mandatory: QEMU judges the advisory ones, in `make linux`.
+    const NOT_DRAWN: [&str; 3] = ["path", "read-only", "advisory-locks"];
 
     #[test]
     fn every_share_option_is_drawn() {

@@ -111,7 +111,7 @@ impl State {
                     ReclaimKind::V2 { create_guid, .. } => {
                         self.opens_by_create_guid(create_guid).next()
                     }
-                    ReclaimKind::V1 => None,
+                    ReclaimKind::V1 | ReclaimKind::OldFileId => None,
                 });
                 let open = open.filter(|open| self.waits_for_unfenced_node(open));
                 (

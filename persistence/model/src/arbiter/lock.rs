@@ -3,7 +3,7 @@
 use crate::arbiter::close;
 use crate::id::{FileKey, OpenId};
 use crate::record::{
-    ByteRangeLock, Open,
+    ByteRangeLock, Open, ShareOption,
     lock_page::{LockPages, Which},
 };
 use crate::state::State;
@@ -19,10 +19,12 @@ pub(crate) fn lock_conflict(
     wanted: &ByteRangeLock,
 ) -> bool {
     let (offset, length) = (wanted.offset, wanted.length);
+    let meets_own =
+        |which| new.meets(offset, length, which) || state.locks_meet(open, offset, length, which);
     if wanted.exclusive
         && !is_posix(state, open)
-        && (new.meets(offset, length, Which::Any)
-            || state.locks_meet(open, offset, length, Which::Any))
+        && meets_own(Which::Any)
+        && (meets_own(Which::Exclusive) || !is_test_of_own_lock(state, open, wanted))
     {
         return true;
     }
@@ -50,14 +52,26 @@ pub(crate) fn io_conflict(
     if length == 0 {
         return false;
     }
-    // Between POSIX opens locks are advisory.
-    let binds = |holder| !is_posix(state, holder) || !is_posix(state, open);
+    let is_advisory = |open| is_posix(state, open) || has_advisory_locks(state, open);
+    let binds = |holder| !is_advisory(holder) || !is_advisory(open);
     (write && state.locks_meet(open, offset, length, Which::Shared) && binds(open))
         || others_meet(state, file, open, (offset, length), write, binds)
 }
 
 fn is_posix(state: &State, open: OpenId) -> bool {
     state.open(open).is_some_and(Open::is_posix)
+}
+
+/// Linux tests a range by an exclusive lock and its unlock, which leaves a shared lock in force. Its
+/// processes share an open, so a second shared lock is that of another process.
+fn is_test_of_own_lock(state: &State, open: OpenId, wanted: &ByteRangeLock) -> bool {
+    let mut held = (state.locks_near(open, wanted.offset, wanted.length))
+        .filter(|lock| lock.overlaps(wanted.offset, wanted.length));
+    has_advisory_locks(state, open) && held.nth(1).is_none()
+}
+
+pub(crate) fn has_advisory_locks(state: &State, open: OpenId) -> bool {
+    (state.open(open)).is_some_and(|it| state.share_has(it.share, &ShareOption::AdvisoryLocks))
 }
 
 /// Tells whether the lock of another open is in the way: any one, or exclusive ones only.

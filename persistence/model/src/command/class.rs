@@ -145,7 +145,7 @@ impl Command {
                         .max()
                         .unwrap_or_default()
                 }
-                ReclaimKind::V1 => state
+                ReclaimKind::V1 | ReclaimKind::OldFileId => state
                     .open(r.open)
                     .map_or(Class::Volatile, |o| of_returning(state, o)),
             },

@@ -6,7 +6,7 @@ use super::incident::IncidentCommand;
 use super::share_definition::ShareDefinition;
 use super::storage::{StorageCommand, journal::JournalCommand};
 use super::volume::VolumeCommand;
-use super::{AddressCommand, Command, FenceCommand, ShadowCommand, SnapshotCommand};
+use super::{AddressCommand, Command, FenceCommand, ReclaimKind, ShadowCommand, SnapshotCommand};
 use crate::record::{ClusterOption, ShareOption, ShareTrouble};
 use crate::upgrade::level;
 
@@ -44,6 +44,9 @@ impl Command {
                 trouble: Some(ShareTrouble::Standby),
                 ..
             } => level::SHARE_SERVERS,
+            Self::ReclaimOpen(request) if request.kind == ReclaimKind::OldFileId => {
+                level::OLD_FILE_IDS
+            }
             of_first_release!() => level::FIRST,
         }
     }
@@ -254,6 +257,7 @@ const fn of_share_option(option: &ShareOption) -> u16 {
         ShareOption::ThickProvisioning => level::THICK_PROVISIONING,
         ShareOption::NoFailoverJournal => level::JOURNALS,
         ShareOption::FollowFolderLinks => level::FOLDER_LINKS,
+        ShareOption::AdvisoryLocks => level::ADVISORY_LOCKS,
     }
 }
 

@@ -152,6 +152,10 @@ pub(crate) fn closed(state: &mut State, fx: &mut Effects, open: &Open) {
         (None, _) => return,
     };
     if cause == LossCause::Expired && open.is_persistent() {
+        // Linux reclaims no directory, and opens it again when it needs it.
+        if open.is_directory && state.level() >= level::FORGOTTEN_DIRECTORIES {
+            return;
+        }
         let file = format!(
             "{}\\{}",
             state.name_of_share(open.share).unwrap_or_default(),

@@ -1,9 +1,11 @@
 //! Lock and Unlock (MS-SMB2 3.3.5.14, MS-FSA 2.1.5.8, 2.1.5.9).
 
+use std::collections::BTreeSet;
+
 use smb_types::NtStatus;
 
 use crate::arbiter::breaks;
-use crate::arbiter::lock::lock_conflict;
+use crate::arbiter::lock::{has_advisory_locks, lock_conflict};
 use crate::command::{IoKind, posix_lock};
 use crate::effects::{CommandResult, Effects, file_of, owned, refuse};
 use crate::id::{Incarnation, OpenId};
@@ -89,6 +91,10 @@ pub(crate) fn unlock(
             posix_lock::set(state, id, *range, None);
         }
         true
+    } else if has_advisory_locks(state, id) {
+        // For one process, Linux unlocks the locks of all processes that share the open.
+        let once = BTreeSet::from_iter(ranges.iter().copied());
+        state.remove_locks(id, &Vec::from_iter(once))
     } else {
         state.remove_locks(id, ranges)
     };

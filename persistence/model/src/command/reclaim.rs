@@ -35,7 +35,9 @@ pub(crate) fn reclaim(state: &mut State, fx: &mut Effects, r: &ReclaimRequest) -
             session: owner.session,
         });
     }
-    check_caching(state, r, &open)?;
+    if r.kind != ReclaimKind::OldFileId {
+        check_caching(state, r, &open)?;
+    }
     if matches!(
         r.kind,
         ReclaimKind::V2 {
@@ -85,7 +87,7 @@ fn find(state: &State, r: &ReclaimRequest) -> CommandResult<Open> {
         } => state
             .opens_by_create_guid(create_guid)
             .find(|o| o.is_persistent()),
-        ReclaimKind::V1 | ReclaimKind::V2 { .. } => None,
+        ReclaimKind::V1 | ReclaimKind::V2 { .. } | ReclaimKind::OldFileId => None,
     });
     match found {
         Some(o) if o.share != r.share => refuse(NtStatus::OBJECT_NAME_NOT_FOUND),
@@ -111,6 +113,7 @@ fn check_identity(r: &ReclaimRequest, o: &Open) -> CommandResult<()> {
             persistent,
             ..
         } => o.create_guid.unwrap_or_default() == create_guid && (persistent || !o.is_persistent()),
+        ReclaimKind::OldFileId => o.is_persistent_handle_of(r.client_guid, &r.user, r.share),
     };
     let client = o.lease.is_none() || o.client_guid == r.client_guid;
     if named && client && o.durability != Durability::None {

@@ -169,6 +169,9 @@ pub enum ReclaimKind {
         /// CreateGuid.
         by_create_guid: bool,
     },
+    /// None: another request has named a persistent handle by its FileId of an earlier session. The
+    /// lease stays as it is, because the client would not learn of a change. From level 9.
+    OldFileId,
 }
 
 /// RqLs beside a reconnect context.

@@ -21,7 +21,7 @@ impl State {
             FileConsent::Reclaims(r) => {
                 let named = match r.kind {
                     ReclaimKind::V2 { create_guid, .. } => Some(create_guid),
-                    ReclaimKind::V1 => None,
+                    ReclaimKind::V1 | ReclaimKind::OldFileId => None,
                 };
                 let by_guid = named
                     .into_iter()
@@ -122,7 +122,7 @@ impl State {
             Subject::Reclaim(r) => {
                 let guid = match r.kind {
                     ReclaimKind::V2 { create_guid, .. } => Some(create_guid),
-                    ReclaimKind::V1 => None,
+                    ReclaimKind::V1 | ReclaimKind::OldFileId => None,
                 };
                 (of_open(r.open).into_iter())
                     .chain(guid.into_iter().flat_map(of_guid))

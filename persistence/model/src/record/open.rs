@@ -172,6 +172,12 @@ pub struct Open {
 }
 
 impl Open {
+    /// Tells whether it is a persistent handle of this client and user in this share.
+    #[must_use]
+    pub fn is_persistent_handle_of(&self, client: ClientGuid, user: &Sid, share: ShareId) -> bool {
+        self.is_persistent() && (self.client_guid, &*self.user, self.share) == (client, user, share)
+    }
+
     /// Tells whether its CREATE had the POSIX context.
     #[must_use]
     pub const fn is_posix(&self) -> bool {

@@ -63,6 +63,8 @@ pub enum ShareOption {
     NoFailoverJournal,
     /// The server follows symbolic links and junctions that lead to a directory. From level 9.
     FollowFolderLinks,
+    /// Byte-range locks exclude only the locks of other opens. From level 9.
+    AdvisoryLocks,
 }
 
 /// A mode of Windows' offline files.

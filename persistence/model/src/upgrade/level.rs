@@ -127,3 +127,9 @@ pub(crate) const BLOCKED_FILES: u16 = 9;
 pub(crate) const SHARE_SERVERS: u16 = 9;
 /// The records hold which caches are stale, and when the files of some opens last changed.
 pub(crate) const FRESHNESS: u16 = 9;
+/// A request with an old FileId reclaims its persistent handle.
+pub(crate) const OLD_FILE_IDS: u16 = 9;
+/// The timeout of a directory's persistent handle is no incident.
+pub(crate) const FORGOTTEN_DIRECTORIES: u16 = 9;
+/// The byte-range locks of a share can be advisory.
+pub(crate) const ADVISORY_LOCKS: u16 = 9;

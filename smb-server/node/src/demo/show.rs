@@ -150,10 +150,8 @@ fn commands(nodes: &[ReadyNode], share: &ShareView, user: &ReadyUser) -> Vec<Str
 
 fn mount_command(address: SocketAddr, share: &ShareView, user: &ReadyUser) -> String {
     let path = format!("//{}/{}", address.ip(), share.name);
-    let mut options = format!("port={},vers=3.1.1,username={}", address.port(), user.name);
-    if share.ca {
-        options += ",hard,persistenthandles,nostrictsync,closetimeo=0";
-    }
+    let (port, usual) = (address.port(), share.linux_mount_options());
+    let options = format!("port={port},username={},{usual}", user.name);
     format!("  mount -t cifs {} /mnt -o {}", word(&path), word(&options))
 }
 

@@ -7,10 +7,12 @@
 mod backend_handle;
 mod interrupted_rename;
 mod obstacles;
+pub(crate) mod old_file_id;
 mod open;
 mod opened;
 mod params;
 mod plan;
+mod reclaim_turn;
 mod reconnect;
 pub(super) mod reparse;
 mod survival;

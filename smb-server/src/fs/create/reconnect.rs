@@ -17,6 +17,7 @@ use super::{
     backend_handle::{self, BackendHandle},
     interrupted_rename,
     params::{CreateParams, Reconnect},
+    reclaim_turn::ReclaimTurn,
     survival,
 };
 use crate::{
@@ -34,10 +35,90 @@ use crate::{
 };
 
 /// Answers a reconnect.
+pub(super) async fn reconnect(
+    caller: &mut dyn Caller,
+    params: &CreateParams,
+    reconnect: Reconnect,
+) -> Result<Opened, Refusal> {
+    let (id, is_create) = (
+        OpenId(reconnect.persistent),
+        reconnect.kind != ReclaimKind::OldFileId,
+    );
+    // Other requests have the turn already.
+    let _turn = match is_create {
+        true => Some(ReclaimTurn::take(caller, id).await?),
+        false => None,
+    };
+    if let Some(opened) = reclaimed_before(caller, params, reconnect)? {
+        return Ok(opened);
+    }
+    let opened = match reclaim(caller, params, reconnect).await {
+        Err(refusal) if is_create => return Err(final_if_gone(caller, reconnect, refusal)),
+        result => result?,
+    };
+    if opened.open.is_persistent {
+        let reclaimed = opened.open.optional().reclaimed.get_or_init(Arc::default);
+        reclaimed.awaits_create.store(!is_create, Ordering::Release);
+    }
+    Ok(opened)
+}
+
+/// The answer for a handle that a request with its old FileId has reclaimed before this CREATE.
+fn reclaimed_before(
+    caller: &mut dyn Caller,
+    params: &CreateParams,
+    reconnect: Reconnect,
+) -> Result<Option<Opened>, Refusal> {
+    let (server, id) = (caller.server(), OpenId(reconnect.persistent));
+    let Some(open) = server.open_of_session(caller.session()?, id) else {
+        return Ok(None);
+    };
+    let is_meant = matches!(reconnect.kind, ReclaimKind::V2 { create_guid, persistent: true, .. }
+            if Some(create_guid) == open.create_guid)
+        && params.lease.as_ref().map(|lease| lease.key) == open.lease_key
+        && caller.tree()?.tree_id == open.tree.tree_id;
+    let awaits = (open.reclaimed().map(|it| &it.awaits_create))
+        .filter(|awaits| is_meant && !open.is_revoked() && awaits.load(Ordering::Acquire));
+    let grant = server
+        .store
+        .with_state(|state| grant_of(state, state.open(id)?));
+    let (Some(awaits), Some(grant)) = (awaits, grant) else {
+        return Ok(None);
+    };
+    let metadata = crate::fs::metadata::of(&open)?;
+    awaits.store(false, Ordering::Release);
+    caller.opened(open.file_id);
+    Ok(Some(Opened {
+        maximal_access: open.granted_access,
+        grant,
+        open,
+        metadata,
+    }))
+}
+
+/// After OBJECT_NAME_NOT_FOUND, Linux opens the file again without telling the program, and takes its
+/// locks again. QEMU's locks are all shared, so it would write an image that another host has started.
+fn final_if_gone(caller: &dyn Caller, reconnect: Reconnect, refusal: Refusal) -> Refusal {
+    let is_gone = refusal.status == NtStatus::OBJECT_NAME_NOT_FOUND
+        && matches!(
+            reconnect.kind,
+            ReclaimKind::V2 {
+                persistent: true,
+                ..
+            }
+        );
+    match caller.tree() {
+        Ok(tree) if is_gone && tree.share.features().has_advisory_locks => {
+            Refusal::new(NtStatus::FILE_INVALID, "the handle and its locks are gone")
+        }
+        _ => refusal,
+    }
+}
+
 // MS-SMB2 3.3.5.9.12
 // While the handle's former node may still be alive the client is made to wait, and then told to
 // come again; never that the handle is unknown.
-pub(super) async fn reconnect(
+async fn reclaim(
     caller: &mut dyn Caller,
     params: &CreateParams,
     reconnect: Reconnect,
@@ -283,7 +364,7 @@ fn prepare(caller: &dyn Caller, reconnect: Reconnect) -> Result<Option<BackendHa
                 by_create_guid: true,
                 ..
             } => state.opens_by_create_guid(create_guid).next(),
-            ReclaimKind::V1 | ReclaimKind::V2 { .. } => None,
+            ReclaimKind::V1 | ReclaimKind::V2 { .. } | ReclaimKind::OldFileId => None,
         };
         by_id
             .or(by_guid)

@@ -38,7 +38,7 @@ pub(super) async fn copy(
         return Err(Refusal::invalid("no room for the output"));
     }
     let input = CopychunkRequest::decode(&request.input)?;
-    let source = resume_key::find(ctx, &input.source_key)?;
+    let source = resume_key::find(ctx, &input.source_key).await?;
     check_limits(open, request, &input.chunks)?;
     if open.is_directory || source.is_directory || source.pipe().is_some() {
         return Err(Refusal::new(

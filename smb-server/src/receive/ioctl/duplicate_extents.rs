@@ -41,10 +41,13 @@ pub(super) async fn duplicate(
             "files of this share cannot share blocks",
         ));
     }
-    // A replay has the volatile id of the former session in its buffer.
+    // The buffer may have the volatile id of a former session.
     let is_replay = fs::Caller::is_replay(ctx);
-    let source = super::resume_key::source(ctx, input.source_file_id.persistent)?
-        .filter(|source| is_replay || source.file_id == input.source_file_id)
+    let source = super::resume_key::source(ctx, input.source_file_id.persistent)
+        .await?
+        .filter(|source| {
+            is_replay || source.reclaimed().is_some() || source.file_id == input.source_file_id
+        })
         .filter(|source| source.tree.share.share_id == open.tree.share.share_id)
         .ok_or(Refusal::new(
             NtStatus::INVALID_HANDLE,

@@ -48,7 +48,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         }
         return without_file(ctx, &request).await;
     }
-    let open = ctx.open(request.file_id)?;
+    let open = ctx.open(request.file_id).await?;
     let (output, status) = with_file(ctx, &open, &request).await?;
     let response = IoctlResponse {
         file_id: open.file_id,

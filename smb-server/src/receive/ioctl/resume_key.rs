@@ -36,23 +36,35 @@ pub(super) async fn answer(
 ///
 /// # Errors
 /// OBJECT_NAME_NOT_FOUND; as [`source`].
-pub(super) fn find(ctx: &RequestContext, key: &[u8; 24]) -> Result<Arc<Open>, Refusal> {
-    let id = key.first_chunk().filter(|_| key.ends_with(&MARK));
-    let found = id.map(|id| source(ctx, u64::from_le_bytes(*id)));
-    found.transpose()?.flatten().ok_or(Refusal::new(
+pub(super) async fn find(ctx: &mut RequestContext, key: &[u8; 24]) -> Result<Arc<Open>, Refusal> {
+    let found = match key.first_chunk().filter(|_| key.ends_with(&MARK)) {
+        Some(id) => source(ctx, u64::from_le_bytes(*id)).await?,
+        None => None,
+    };
+    found.ok_or(Refusal::new(
         NtStatus::OBJECT_NAME_NOT_FOUND,
         "no open has this resume key",
     ))
 }
 
-/// The session's open with a persistent id.
+/// The session's open with a persistent id. A persistent handle is reclaimed for it.
 ///
 /// # Errors
-/// FILE_NOT_AVAILABLE while the client has yet to reclaim it.
-pub(super) fn source(ctx: &RequestContext, persistent: u64) -> Result<Option<Arc<Open>>, Refusal> {
+/// FILE_NOT_AVAILABLE while the client has yet to reclaim another kind of handle; as a reclaim.
+pub(super) async fn source(
+    ctx: &mut RequestContext,
+    persistent: u64,
+) -> Result<Option<Arc<Open>>, Refusal> {
     let (id, client) = (OpenId(persistent), ctx.connection.client_guid());
     if let Some(open) = ctx.server.open_of_session(ctx.session()?, id) {
         return Ok(Some(open).filter(|open| !open.is_revoked()));
+    }
+    // Related requests still mean the target.
+    let target = ctx.chain.file_id;
+    let reclaimed = Box::pin(fs::create::old_file_id::find(ctx, id)).await;
+    ctx.chain.file_id = target;
+    if let Some(open) = reclaimed? {
+        return Ok(Some(open));
     }
     let is_coming = ctx.server.store.with_state(|state| {
         let record = state.open(id).filter(|it| it.client_guid == client);

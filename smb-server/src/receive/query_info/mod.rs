@@ -36,7 +36,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         request.input.len() as u64,
         u64::from(request.output_buffer_length),
     )?;
-    let open = ctx.open(request.file_id)?;
+    let open = ctx.open(request.file_id).await?;
     let (output, status) = match request.info_type {
         InfoType::File if request.information_class == posix::CLASS && open.is_posix() => {
             open.require_any(AccessMask::READ_ATTRIBUTES)?;

@@ -34,7 +34,7 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         return Err(Refusal::invalid("longer than MaxTransactSize"));
     }
     ctx.check_charge(request.buffer.len() as u64, 0)?;
-    let open = ctx.open(request.file_id)?;
+    let open = ctx.open(request.file_id).await?;
     match request.info_type {
         InfoType::File => {
             let Some(class) = FileClass::from_wire(request.information_class) else {

@@ -118,6 +118,7 @@ impl OptionalState {
             audited_rights: _,
             owed_write_time: _,
             journal_user: _,
+            reclaimed: _,
             // Each session reports its first use of a handle.
             audited: _,
             // Lost with the requests in progress.

@@ -57,6 +57,24 @@ pub(crate) struct OptionalState {
     pub(crate) numbering: Mutex<()>,
     /// A frozen write time that a failover may have kept from being set again.
     pub(crate) owed_write_time: Mutex<Option<FileTime>>,
+    /// Set if it is a persistent handle of an earlier session.
+    pub(crate) reclaimed: OnceLock<Arc<Reclaimed>>,
+}
+
+/// What is left to do after the reclaim of a persistent handle.
+#[derive(Debug, Default)]
+pub(crate) struct Reclaimed {
+    /// A request with the old FileId has reclaimed it, and the client's own reclaim may still come.
+    pub(crate) awaits_create: AtomicBool,
+    /// A LOCK request has come since the reclaim.
+    pub(crate) has_seen_lock: AtomicBool,
+}
+
+impl super::Open {
+    /// None, unless it is a persistent handle of an earlier session.
+    pub(crate) fn reclaimed(&self) -> Option<&Reclaimed> {
+        self.optional.get()?.reclaimed.get().map(|it| &**it)
+    }
 }
 
 impl OptionalState {
@@ -64,6 +82,7 @@ impl OptionalState {
     pub(super) fn renamed(&self) -> Box<Self> {
         Box::new(Self {
             kept: Mutex::new(self.kept.lock().clone()),
+            reclaimed: self.reclaimed.clone(),
             ..Self::default()
         })
     }

@@ -72,6 +72,9 @@ option_table! {
         /// Log file access: open, read, write, rename, delete, permissions, denied, or all of
         /// these, separated by commas. sacl: what each file's SACL asks for.
         audit "audit": Vec<String> = [], ACCESS_KINDS, Audit, "Audit file access";
+        /// Byte-range locks stop no read or write, as QEMU and other Linux programs expect. Linux
+        /// cannot reopen a file whose handle has timed out. Not for Windows applications.
+        advisory_locks "advisory-locks": bool = false, SWITCH, Clients, "Advisory locks";
         /// Apple's SMB extensions, for Macs.
         apple "apple": bool = false, SWITCH, Clients, "Apple extensions";
         /// Offer the share for Time Machine backups. Includes apple.

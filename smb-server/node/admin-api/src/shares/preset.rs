@@ -20,12 +20,15 @@ pub enum Preset {
     TimeMachine,
     /// The file share witness of a Windows failover cluster.
     ClusterWitness,
+    /// Images of QEMU on Linux hosts.
+    Qemu,
 }
 
 impl Preset {
     /// All of them.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::HyperV,
+        Self::Qemu,
         Self::Sql,
         Self::Office,
         Self::Homes,
@@ -38,6 +41,7 @@ impl Preset {
     pub const fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::HyperV => ("hyper-v", "Hyper-V"),
+            Self::Qemu => ("qemu", "QEMU"),
             Self::Sql => ("sql", "SQL Server"),
             Self::Office => ("office", "Office files"),
             Self::Homes => ("homes", "Home folders"),
@@ -58,6 +62,12 @@ impl Preset {
                 ("ca-timeout", "180"),
                 ("offline-caching", "off"),
             ],
+            Self::Qemu => &[
+                ("ca", "on"),
+                ("scaleout", "on"),
+                ("offline-caching", "off"),
+                ("advisory-locks", "on"),
+            ],
             // A persistent handle would keep the witness locked after its owner has lost power.
             Self::ClusterWitness => &[("ca", "off"), ("offline-caching", "off")],
             Self::Office => &[
@@ -77,7 +87,10 @@ impl Preset {
     /// Tells whether its shares admit only administrators and the accounts that are named.
     #[must_use]
     pub const fn is_closed(self) -> bool {
-        matches!(self, Self::HyperV | Self::Sql | Self::ClusterWitness)
+        matches!(
+            self,
+            Self::HyperV | Self::Qemu | Self::Sql | Self::ClusterWitness
+        )
     }
 
     /// Its options.
@@ -92,6 +105,15 @@ impl Preset {
 }
 
 impl super::ShareView {
+    /// The options of `mount -t cifs` that the manual gives for this share.
+    #[must_use]
+    pub const fn linux_mount_options(&self) -> &'static str {
+        match self.ca {
+            true => "vers=3.1.1,hard,closetimeo=0",
+            false => "vers=3.1.1,hard",
+        }
+    }
+
     /// Limits a new share to these accounts and the administrators. Without accounts it stays open
     /// to everyone, unless it is for virtual machines, databases or a witness.
     #[must_use]

@@ -85,6 +85,7 @@ stored_options! {
         Apple: features.apple;
         TimeMachine: features.time_machine;
         Posix: features.posix;
+        AdvisoryLocks: features.advisory_locks;
         SharedUse: features.shared_use;
         Compress: features.compress;
     }

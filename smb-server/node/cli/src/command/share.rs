@@ -6,8 +6,8 @@ use admin_api::{
     answer::Named,
     changes::ShareRename,
     routes::{
-        GetShares, GetSharesAcl, PostShares, PostSharesAcl, PostSharesAdopt, PostSharesRemove,
-        PostSharesRename, PostSharesSet, PostSharesVerify,
+        GetShares, GetSharesAcl, GetStatus, PostShares, PostSharesAcl, PostSharesAdopt,
+        PostSharesRemove, PostSharesRename, PostSharesSet, PostSharesVerify,
     },
     shares::{
         AclChange, AclStep, Added, CoherenceView, EntryView, Preset, ShareOptions, ShareSet,
@@ -88,12 +88,12 @@ pub struct ShareArgs {
     /// The share; the directory must exist on every node, unless --create or --storage is given
     #[arg(value_name = "NAME=DIR[,ca][,scaleout][,encrypt]")]
     pub share: ShareArg,
-    /// Set the options that suit a use: hyper-v, sql, office, homes, time-machine or
-    /// cluster-witness. --set overrides them. hyper-v, sql and cluster-witness admit only
+    /// Set the options that suit a use: hyper-v, qemu, sql, office, homes, time-machine or
+    /// cluster-witness. --set overrides them. hyper-v, qemu, sql and cluster-witness admit only
     /// administrators and the accounts of --grant
     #[arg(long = "for", value_name = "USE")]
     pub preset: Option<Preset>,
-    /// Create the directory if it is missing. With --grant, or for hyper-v, sql and
+    /// Create the directory if it is missing. With --grant, or for hyper-v, qemu, sql and
     /// cluster-witness, it is closed to other users
     #[arg(long)]
     pub create: bool,
@@ -384,12 +384,27 @@ fn add(args: &ShareArgs) -> Result<(), Failure> {
         return say_json(&added);
     }
     say(&format!("added {}", share.name));
+    if args.preset.or(args.share.preset) == Some(Preset::Qemu) {
+        say(&how_to_mount(&client, &share, args.grant.first()));
+    }
     if share.initial_acl.is_some() && args.grant.is_empty() {
         warn(&how_to_admit(&share.name));
     }
     let warnings = added.warnings.iter().filter(|line| !shown.contains(line));
     warnings.for_each(|warning| warn(warning));
     Ok(())
+}
+
+/// The share exists by now, so a name that cannot be read is no failure.
+fn how_to_mount(client: &AdminClient, share: &ShareView, user: Option<&String>) -> String {
+    let word = admin_api::printable::shell_word;
+    let cluster = (client.call(GetStatus)).map_or_else(|_| "CLUSTER".to_owned(), |it| it.net_name);
+    let user = user.map_or("USER", String::as_str);
+    format!(
+        "mount it on each host with:\n  mount -t cifs {} /mnt -o {}",
+        word(&format!("//{cluster}/{}", share.name)),
+        word(&format!("username={user},{}", share.linux_mount_options()))
+    )
 }
 
 /// The warning about a new share that admits only administrators.

@@ -120,7 +120,7 @@ fn add() -> Form {
         .chain(Preset::ALL.map(Preset::names));
     let uses = uses.map(|(name, label)| (name.to_owned(), label.to_owned()));
     let preset = Input::new("for", "Use", Kind::Choice(uses.collect()))
-        .help("Adds the options that suit this use, such as continuous availability for Hyper-V. A share for Hyper-V, SQL Server or a witness admits only administrators and the account below.");
+        .help("Adds the options that suit this use, such as continuous availability for Hyper-V. A share for Hyper-V, QEMU, SQL Server or a witness admits only administrators and the account below.");
     let grant = Input::new("grant", "Grant access to", Kind::Text)
         .help("A user or group. Only it and the administrators can then use the share.");
     let form = Form::new("Add a share", ("Add", PostShares::PATH), body)
