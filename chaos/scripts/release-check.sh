@@ -34,7 +34,7 @@ each_check() {
   for commit in "${releases[@]}"; do check "upgrade from $commit" upgrade_from "$commit"; done
   check systemd under_systemd
   check linux chaos/scripts/linux/run.sh "$holdfast"
-  for name in posix names; do check "linux $name" env HOLDFAST_LINUX_KERNEL=sid chaos/scripts/linux/run.sh "$holdfast" "$name"; done
+  for name in posix names programs; do check "linux $name" env HOLDFAST_LINUX_KERNEL=sid chaos/scripts/linux/run.sh "$holdfast" "$name"; done
   check "quic samba" chaos/scripts/transports/quic.sh "$state/bin" samba
   check "storage at a crash" "$chaos" storage --depth 32 --leave kill,power-loss
   check "real seeds 1 to 100" "$chaos" workload --kill --seeds 100

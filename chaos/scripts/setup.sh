@@ -4,7 +4,7 @@
 # `setup.sh client`: also smbclient, for `make test`.
 # `setup.sh tests`: also what `make test-system` needs: smbtorture, a domain controller, Ceph, Chromium and smaller tools.
 # `setup.sh clusterfs`: also GlusterFS, bindfs and the programs that format file systems.
-# `setup.sh linux`: also QEMU, and what its guest is made of.
+# `setup.sh linux`: also QEMU, what its guest is made of, and the programs that run there.
 # `setup.sh machines`: what `clusterfs` and `linux` need, Ceph, the NFS server, and what installs and boots a Debian in a container.
 # Starts and enables no service. Says nothing and changes nothing when all of it is there.
 set -euo pipefail
@@ -66,7 +66,6 @@ if [ "${1:-}" = machines ]; then
   [ -e /usr/sbin/debootstrap ] || need+=(debootstrap)
   command -v systemd-nspawn >/dev/null || need+=(systemd-container)
   command -v expect >/dev/null || need+=(expect)
-  command -v qemu-img >/dev/null || need+=(qemu-utils)
   command -v fio >/dev/null || need+=(fio)
   command -v setfattr >/dev/null || need+=(attr)
   command -v setfacl >/dev/null || need+=(acl)
@@ -83,6 +82,8 @@ fi
 if [[ ${1:-} =~ ^(linux|machines)$ ]]; then
   PATH=$PATH:/usr/sbin:/sbin
   command -v qemu-system-x86_64 >/dev/null || need+=(qemu-system-x86)
+  command -v qemu-img >/dev/null || need+=(qemu-utils)
+  compgen -G '/usr/lib/postgresql/*/bin/pgbench' >/dev/null || need+=(postgresql)
   dpkg -s busybox-static >/dev/null 2>&1 || need+=(busybox-static)
   command -v mount.cifs >/dev/null || need+=(cifs-utils)
   command -v depmod >/dev/null || need+=(kmod)

@@ -30,7 +30,7 @@ guest_image() {
   mkdir -p "$out" "$work"/root/{bin,dev,host,modules}
   cp "$(command -v busybox)" "$work/root/bin/"
   for name in virtio_pci virtio_net 9pnet_virtio 9p aesni-intel cmac ccm gcm ctr ecb ghash sha512 md4 nls_utf8 cifs \
-    crc32c loop quota_v2 ext4 xfs virtio_blk overlay cbc ceph nfsv4 nfsd; do
+    crc32c nbd loop quota_v2 ext4 xfs virtio_blk overlay cbc ceph nfsv4 nfsd; do
     modprobe -d "$work/kernel" -S "$version" --show-depends "$name" 2>/dev/null || true
   done | awk '$1 == "insmod" && !seen[$2]++ {print $2}' | while read -r module; do
     name=$(basename "$module" .xz)

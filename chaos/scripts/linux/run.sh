@@ -1,12 +1,13 @@
 #!/bin/bash
 # `run.sh PROGRAM [CHECK...]`: the SMB client of the Linux kernel against three nodes, as root, in a network of its own.
-# Checks: trees, junctions, versions, links, watch, address, demo, anonymous, quotas, posix, names. The guest is emulated: only the rates of
-# the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64, or sid,
-# and HOLDFAST_LINUX_KILLS the number of kills in `names`.
+# Checks: trees, junctions, versions, links, watch, address, demo, anonymous, quotas, qemu, posix, names, programs. The guest is emulated:
+# only the rates of the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64,
+# or sid. HOLDFAST_LINUX_KILLS is the number of failovers in `names` and `programs`, and HOLDFAST_LINUX_PROGRAMS chooses programs.
 set -euo pipefail
 export HOLDFAST_YES=1
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/guest.sh"
+. "$here/failovers.sh"
 [ "$(id -u)" = 0 ] || { echo "linux: only root can make the guest's network" >&2; exit 77; }
 if [ -z "${HOLDFAST_LINUX_IMAGE:-}" ]; then
   HOLDFAST_LINUX_IMAGE=$(guest_image "${HOLDFAST_LINUX_KERNEL:-}")
@@ -18,6 +19,7 @@ shift
 work=$(mktemp -d)
 declare -A pid
 finish() {
+  (($? == 0)) || tail -n 20 "$work"/*.log >&2 || true
   kill -9 "${pid[@]}" ${GUEST_PID:-} 2>/dev/null || true
   wait 2>/dev/null
   rm -rf "$work"
@@ -27,31 +29,50 @@ trap finish EXIT
 PASSWORD=Linux-only-1
 MOUNT="mount -t cifs -o username=ann,password=$PASSWORD,vers=3.1.1,hard"
 # As the manual says for a continuously available share.
-MOUNT_CA=$MOUNT,persistenthandles,nostrictsync,closetimeo=0
+CA_OPTIONS=$(sed -n 's|^mount -t cifs //FILES/vms /mnt -o username=ann,||p' "$here/../../../docs/operations/linux.md")
+MOUNT_CA="mount -t cifs -o username=ann,password=$PASSWORD,${CA_OPTIONS:?}"
 # The node's command: `at NODE ARGUMENTS...`.
-at() { "$program" "${@:2}" --config "$work/$1.toml"; }
+at() { on "$1" "$program" "${@:2}" --config "$work/$1.toml"; }
+# A command in the network of a node.
+on() { nsenter -t "${pid[network$1]}" -n "${@:2}"; }
 # A Samba client at a node, with the commands that follow.
 samba() { smbclient "//10.96.1.1$1/files" -s /dev/null -U "ann%$PASSWORD" -c "$2" >/dev/null 2>&1; }
 until_so() {
   local end=$((SECONDS + 120))
   until "$@" >/dev/null 2>&1; do
-    ((SECONDS < end)) || { echo "linux: not so after two minutes: $*" >&2; return 1; }
+    ((SECONDS < end)) || { echo "linux: not so after two minutes: $*" >&2; "$@" >&2; return 1; }
     sleep 0.1
   done
 }
 all_up() { at "$1" status --json | jq -e '.serving and all(.nodes[]; .state == "up")'; }
 serve() {
-  "$program" serve --config "$work/$1.toml" >>"$work/$1.log" 2>&1 &
+  nsenter -t "${pid[network$1]}" -n "$program" serve --config "$work/$1.toml" >>"$work/$1.log" 2>&1 &
   pid[$1]=$!
   until_so all_up "$1"
 }
 
-start_cluster() {
+# Two bridges, each with the guest, this script and the three nodes. A node has a network of its own.
+connect() {
+  local link node
   ip link set lo up
   for link in 1 2; do
-    ip tuntap add "tap$link" mode tap && ip link set "tap$link" up
-    for node in 1 2 3; do ip address add "10.96.$link.1$node/24" dev "tap$link"; done
+    ip link add "bridge$link" up type bridge && ip address add "10.96.$link.1/24" dev "bridge$link"
+    ip tuntap add "tap$link" mode tap && ip link set "tap$link" master "bridge$link" up
   done
+  for node in 1 2 3; do
+    unshare --net sleep infinity &
+    pid[network$node]=$!
+    until_so eval "[ \$(readlink /proc/$!/ns/net) != $(readlink /proc/$$/ns/net) ]"
+    on $node ip link set lo up
+    for link in 1 2; do
+      ip link add "node$node-$link" up master "bridge$link" type veth peer "eth$link" netns "${pid[network$node]}"
+      on $node sh -ec "ip address add 10.96.$link.1$node/24 dev eth$link; ip link set eth$link up"
+    done
+  done
+}
+
+start_cluster() {
+  connect
   mkdir -m 777 "$work/files" "$work/vms"
   for node in 1 2 3; do
     cat >"$work/$node.toml" <<END
@@ -170,7 +191,7 @@ check_watch() {
   guest "umount -l /run/mnt"
 }
 
-# A program that writes to one address while its holder is killed, three times. The nodes share an interface here.
+# A program that writes to one address while its holder is killed, three times.
 check_address() {
   local public=10.96.1.100 holder lines
   at 1 ip add "$public/24" >/dev/null
@@ -192,7 +213,7 @@ check_address() {
 # `demo --listen`, with the password, the mount command and the processes to kill that it prints.
 check_demo() {
   local said_there=$work/demo.log lines file victim killed=
-  ip address add 10.96.1.50/24 dev tap1
+  ip address add 10.96.1.50/24 dev bridge1
   TMPDIR=$work "$program" demo --drill --listen 10.96.1.50 >"$said_there" 2>&1 &
   pid[demo]=$!
   until_so grep -q Ctrl-C "$said_there"
@@ -323,11 +344,13 @@ check_quotas() {
 start_cluster
 guest_start "$HOLDFAST_LINUX_IMAGE" "$work/guest.log"
 guest "mkdir /run/mnt /run/old && uname -r"
+# As the manual says for older kernels.
+((${said%%.*} >= 7)) || MOUNT_CA+=,nostrictsync
 echo "Linux $said against three nodes"
 if (($# == 0)); then
-  set -- trees junctions versions links watch address demo anonymous quotas
+  set -- trees junctions versions links watch address demo anonymous quotas qemu
   # Linux 6.12 mounts with the extensions, but git finds changes in a fresh clone.
-  if ((${said%%.*} >= 7)); then set -- "$@" posix names; else echo "posix and names NOT RUN: they need Linux 7 (HOLDFAST_LINUX_KERNEL=sid)"; fi
+  if ((${said%%.*} >= 7)); then set -- "$@" posix names programs; else echo "posix, names and programs NOT RUN: they need Linux 7 (HOLDFAST_LINUX_KERNEL=sid)"; fi
 fi
 for check; do "check_$check"; done
 echo "all held"
