@@ -35,7 +35,7 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::Barrier => 106,
         Bug::Cache => 126,
         // Seeds with the features Leaving, Staying, SlowStorage and Persistent show it soonest.
-        Bug::ReplayWaits => 2208,
+        Bug::ReplayWaits => 2545,
     }
 }
 

@@ -93,7 +93,11 @@ impl BackendFactory for Mounts {
         let root = files.open(&RelPath::root(), &OpenHow::existing(Want::PATH_ONLY))?;
         root.file.set_owner(None, None, Some(0o777))?;
         if self.service.has_journals {
-            return Ok(Arc::new(super::blocked::backend(&self.service, files)));
+            let disks = super::blocked::backend(&self.service, files);
+            return Ok(Arc::new(match super::fence::is_missing(&self.process) {
+                true => disks.with_async_io(super::storage::of(self.process.clone())),
+                false => disks,
+            }));
         }
         if share.name != SHARE {
             let (files, process) = (FaultyBackend::new(Arc::new(files)), self.process.clone());

@@ -57,10 +57,11 @@ impl Client {
     async fn open_disk(&mut self, mount: &Arc<Mount>) -> Result<PersistentFile, ClientError> {
         let mut create_guid = Guid([4; 16]);
         create_guid.0[..8].copy_from_slice(&self.random.number().to_le_bytes());
+        // Only unbuffered writes can stall in the simulated storage.
         let plan = OpenPlan {
             create_guid,
             timeout: HANDLE_TIMEOUT,
-            ..OpenPlan::read_write(&name_of(self.number))
+            ..OpenPlan::virtual_disk(&name_of(self.number))
         };
         PersistentFile::open(mount, plan).await
     }
