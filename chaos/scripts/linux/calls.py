@@ -2,7 +2,7 @@
 
 Prints one line for each round, so that the caller sees progress.
 """
-import ctypes, fcntl, itertools, mmap, os, sqlite3, sys
+import ctypes, errno, fcntl, itertools, mmap, os, sqlite3, sys
 
 BLOCK = 4096
 program, folder, stop = sys.argv[1:]
@@ -20,7 +20,10 @@ def repeated(call, *arguments):
     while True:
         try:
             return call(*arguments)
-        except BlockingIOError:
+        except OSError as error:
+            is_early_unlock = error.errno == errno.EINVAL and arguments[1] == fcntl.LOCK_UN
+            if error.errno != errno.EAGAIN and not is_early_unlock:
+                raise
             print("EAGAIN", flush=True)
 
 
