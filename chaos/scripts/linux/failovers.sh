@@ -18,7 +18,7 @@ fail() {
       ;;
   esac
   until_so has_moved
-  [ "$1" != power ] || { on "$node" ip address delete "$public/24" dev eth1 && ip link set "node$node-1" up; }
+  [ "$1" != power ] || { on "$node" ip address flush dev eth1 to "$public/32" && ip link set "node$node-1" up; }
   if [ "$1" = drain ]; then
     at "$other" node undrain "$node" >/dev/null
   else
