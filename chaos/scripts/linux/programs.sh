@@ -25,8 +25,8 @@ run_postgres() {
   done
   pkill -x pgbench
   "${bin[@]}" psql -tAc 'select (select sum(abalance) from pgbench_accounts) = (select sum(delta) from pgbench_history)' | grep -x t
-  "${bin[@]}" pg_ctl stop -s -t 900 -D .
   if grep -E 'WARNING|ERROR|FATAL|PANIC|abort' /var/tmp/postgres.log /run/postgres.log | grep -v 'connection to client lost'; then false; fi
+  "${bin[@]}" pg_ctl stop -s -t 900 -D .
   "${bin[@]}" pg_checksums --check -D . | grep 'Bad checksums: *0'
 }
 
