@@ -4,14 +4,14 @@
 //! `ceph-fuse` asks the MDS for each layout, so good answers are remembered.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     os::fd::AsFd,
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
 use rustix::{
-    fs::{self, XattrFlags},
+    fs::{self, Statx, XattrFlags},
     io::Errno,
 };
 
@@ -24,22 +24,41 @@ const DIRECTORY_TIME: Duration = Duration::from_secs(10);
 /// What is known not to be striped on one mount.
 #[derive(Debug, Default)]
 pub(super) struct Unstriped {
-    /// Inode numbers. The layout of a file with data cannot change.
-    files: Mutex<BTreeSet<u64>>,
+    /// By inode number.
+    files: Mutex<BTreeMap<u64, Validity>>,
     directories: Mutex<BTreeMap<String, Instant>>,
 }
 
+/// How long a file keeps its layout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Validity {
+    /// The layout of a file with data cannot change.
+    Always,
+    /// A new layout gives an empty file another change time.
+    ChangeTime(i64, u32),
+}
+
+impl Validity {
+    const fn of(stat: &Statx) -> Self {
+        match stat.stx_size {
+            0 => Self::ChangeTime(stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec),
+            _ => Self::Always,
+        }
+    }
+}
+
 impl Unstriped {
-    pub(super) fn has_file(&self, inode: u64) -> bool {
-        self.files.lock().contains(&inode)
+    pub(super) fn has_file(&self, stat: &Statx) -> bool {
+        self.files.lock().get(&stat.stx_ino) == Some(&Validity::of(stat))
     }
 
-    pub(super) fn add_file(&self, inode: u64) {
+    /// `stat` must be older than the layout that was read.
+    pub(super) fn add_file(&self, stat: &Statx) {
         let mut known = self.files.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
-        known.insert(inode);
+        known.insert(stat.stx_ino, Validity::of(stat));
     }
 
     pub(super) fn has_directory(&self, path: &str) -> bool {
@@ -73,5 +92,26 @@ pub(super) fn is_striped(file: impl AsFd) -> rustix::io::Result<bool> {
         Ok(length) => Ok(!matches!(value[..length], [b'1'] | [b'1', 0])),
         Err(Errno::NODATA | Errno::OPNOTSUPP) => Ok(false),
         Err(errno) => Err(errno),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::fs::{AtFlags, StatxFlags};
+
+    use super::*;
+
+    #[test]
+    fn an_empty_file_is_known_until_it_changes() {
+        let mut stat = fs::statx(fs::CWD, "/", AtFlags::empty(), StatxFlags::ALL).unwrap();
+        let known = Unstriped::default();
+        for size in [0, 1] {
+            stat.stx_size = size;
+            assert!(!known.has_file(&stat));
+            known.add_file(&stat);
+            assert!(known.has_file(&stat));
+            stat.stx_ctime.tv_sec += 1;
+            assert_eq!(known.has_file(&stat), size > 0);
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps an open CephFS file from being written while it is striped.
 
 use super::super::{
-    stat::cached_stat,
+    stat::cached_statx,
     unstriped::{is_striped, leave_stripes},
 };
 use super::PosixFile;
@@ -16,13 +16,14 @@ pub fn is_striped_writer(file: &dyn BackendFile) -> Result<bool> {
     let Some(file) = posix.filter(|it| it.node.writable && it.is_ceph_file()) else {
         return Ok(false);
     };
-    let (known, inode) = (&file.mount.unstriped, file.key().inode);
-    if known.has_file(inode) {
+    let (known, node) = (&file.mount.unstriped, &file.node);
+    let stat = cached_statx(&node.fd).map_err(|e| node.error("statx", e))?;
+    if known.has_file(&stat) {
         return Ok(false);
     }
-    let is_striped = is_striped(&file.node.fd).map_err(|e| file.node.error("getxattr", e))?;
-    if !is_striped && cached_stat(&file.node.fd).is_some_and(|stat| stat.stx_size > 0) {
-        known.add_file(inode);
+    let is_striped = is_striped(&node.fd).map_err(|e| node.error("getxattr", e))?;
+    if !is_striped {
+        known.add_file(&stat);
     }
     Ok(is_striped)
 }
