@@ -1,6 +1,7 @@
 //! The capabilities that a node keeps. Hooks, fences and mounts get theirs from the helper process.
 
-use rustix::thread::{CapabilitySet as Set, capabilities, set_capabilities};
+use rustix::process::{getegid, getgroups};
+use rustix::thread::{CapabilitySet as Set, capabilities, set_capabilities, set_thread_groups};
 
 const NEEDED: [Set; 14] = [
     // Files of any owner, and kernel file handles.
@@ -29,6 +30,11 @@ const NEEDED: [Set; 14] = [
 
 /// Gives up all other capabilities, in this thread and in the threads that it starts later.
 pub fn reduce() {
+    // `ceph-fuse` reads /proc twice for each request of a caller with supplementary groups. The
+    // primary group grants nothing by being listed.
+    if getgroups().is_ok_and(|groups| groups == [getegid()]) {
+        _ = set_thread_groups(&[]);
+    }
     if let Ok(mut sets) = capabilities(None) {
         sets.permitted &= Set::from_iter(NEEDED);
         sets.effective &= sets.permitted;
