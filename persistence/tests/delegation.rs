@@ -459,3 +459,28 @@ async fn while_a_fence_fails_other_nodes_open_and_create_unrelated_files() {
     let outcome = cluster.run(leader, reserve).await;
     assert!(matches!(outcome, Outcome::Reserved { .. }));
 }
+
+/// The records show the folder before a change is decided locally, and not for longer than needed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_fence_a_series_of_changes_announces_its_folder() {
+    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let at = cluster.session(1, 2).await;
+    until_delegated(&cluster, at, 1).await;
+    let (store, folder) = (cluster.store(2), file(2));
+    let is_announced = || store.with_state(|it| it.is_late_writer(at.node, folder.contents()));
+    let mut inodes = 10..;
+    let mut is_local = async || {
+        let before = store.opened_locally();
+        let open = Command::OpenFile(Box::new(caching(at, inodes.next().unwrap())));
+        let Ok(Outcome::Opened(grant)) = store.propose_in(Some(folder), open).await else {
+            panic!("the file is free");
+        };
+        close(&cluster, at, grant.open).await;
+        store.opened_locally() > before
+    };
+    assert!(!is_local().await && !is_announced());
+    let series = async { while !is_local().await {} };
+    timeout(SOON, series).await.unwrap();
+    assert!(is_announced());
+    crate::fence::until(|| !is_announced()).await;
+}

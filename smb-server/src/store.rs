@@ -120,6 +120,15 @@ pub trait Store: Send + Sync + 'static {
     /// Proposes a command; returns after commit in the command's class, local apply and, if rights
     /// were taken from others, their barrier.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, StoreError>>;
+    /// The same, with the directory of [`Command::InFolder`]. A store without other nodes needs none.
+    fn propose_in(
+        &self,
+        folder: Option<FileKey>,
+        command: Command,
+    ) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+        let _ = folder;
+        self.propose(command)
+    }
     /// Shows the local replica. The closure must be quick: it holds up the apply loop. Use
     /// [`StoreExt::with_state`].
     fn read(&self, look: &mut dyn FnMut(&State));

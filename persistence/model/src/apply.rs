@@ -38,6 +38,10 @@ impl State {
             }
             command => command,
         };
+        let (folder, command) = match command {
+            Command::InFolder(folder, command) => (Some(*folder), &**command),
+            command => (None, command),
+        };
         if let Some((grip, holder)) = self.stands_in_the_way(command) {
             return fx.into_applied(Outcome::Delegated {
                 grip,
@@ -46,7 +50,7 @@ impl State {
         }
         self.clear_the_way(&mut fx, command);
         command::node_end::meet(self, &mut fx, command);
-        if let Some(file) = self.blocked_by(command) {
+        if let Some(file) = self.blocked_by(command, folder) {
             return fx.into_applied(Outcome::MustWait { file });
         }
         let offer = self.offer_before(command);
@@ -304,8 +308,8 @@ impl State {
             Command::Incident(change) => command::incident::apply(self, fx, *change),
             Command::Storage(change) => command::storage::apply(self, fx, change),
             Command::Journal(change) => command::storage::journal::apply(self, fx, change),
-            // One consent goes with one command.
-            Command::Consented { .. } => reject(Rejection::Changed),
+            // One consent and one folder go with one command.
+            Command::Consented { .. } | Command::InFolder(..) => reject(Rejection::Changed),
             Command::LogonFailed { name } => command::user::logon_failed(self, fx, name),
             Command::LogonSucceeded { name } => command::user::logon_succeeded(self, name),
             Command::UserUnlock { name } => command::user::unlock(self, fx, name),

@@ -90,6 +90,21 @@ impl FileKey {
     pub const fn unnamed(self) -> Self {
         Self { stream: 0, ..self }
     }
+
+    /// For a directory: a key that stands for all its names, and for the files that have no other.
+    #[must_use]
+    pub const fn contents(self) -> Self {
+        Self {
+            stream: u64::MAX - 1,
+            ..self
+        }
+    }
+
+    /// Tells whether this is the key of a directory's [contents](Self::contents).
+    #[must_use]
+    pub const fn is_contents(self) -> bool {
+        self.stream == self.contents().stream
+    }
 }
 
 /// A name that is about to be given in a directory, in any of its spellings: a number made of both.

@@ -224,6 +224,7 @@ fn a_local_decision_neither_hides_a_change_nor_opens_a_blocked_file() {
     let permit = Permit {
         uses: &|_| true,
         is_settled: true,
+        folder: None,
         may_change: &|_, change| change == LocalChange::File(file(12)),
     };
     let mut is_local = |request| {
@@ -233,6 +234,63 @@ fn a_local_decision_neither_hides_a_change_nor_opens_a_blocked_file() {
     assert!(!is_local(request(b)) && is_local(reading(b)));
     assert!(is_local(request(b).of(12, "announced")));
     assert!(!is_local(reading(b).of(11, "blocked")));
+}
+
+#[test]
+fn an_announced_folder_blocks_its_files_and_names_and_no_others() {
+    let mut w = World::new();
+    let (a, b) = (w.session(1, 1), w.session(2, 2));
+    let (busy, other) = (file(2), file(3));
+    w.opened(reading(a).of(12, "image").persistent(2));
+    w.run(Command::Fence(FenceCommand::MayChange {
+        node: SILENT,
+        by: OLD,
+        files: vec![(busy.contents(), ShareId(1), "*".into())],
+    }));
+    fall_silent(&mut w);
+    let open = |request| Command::OpenFile(Box::new(request));
+    let inside = |folder, command| Command::InFolder(folder, Box::new(command));
+    let create = |folder| {
+        let new = OpenRequest {
+            file: None,
+            claim: Some(NameClaim::new(folder, "new.txt")),
+            ..request(b).of(0, "new.txt")
+        };
+        inside(folder, Command::ReserveOpen(Box::new(new)))
+    };
+    let waits = Outcome::MustWait {
+        file: busy.contents(),
+    };
+    assert_eq!(w.run(inside(busy, open(reading(b)))), waits);
+    assert_eq!(w.run(create(busy)), waits);
+    // A file with hard links has no folder.
+    assert_eq!(w.run(open(reading(b))), waits);
+
+    let attributes = request(b).access(AccessMask::READ_ATTRIBUTES, ShareAccess::ALL);
+    let back = w.session(1, 2);
+    let replay = OpenRequest {
+        replay: true,
+        ..reading(back).of(12, "image").persistent(2)
+    };
+    for free in [
+        inside(busy, open(attributes)),
+        inside(busy, open(replay)),
+        inside(other, open(request(b).of(11, "elsewhere"))),
+        create(other),
+    ] {
+        let outcome = w.run(free);
+        let is_granted = matches!(
+            outcome,
+            Outcome::Opened(_) | Outcome::Replayed(_) | Outcome::Reserved { .. }
+        );
+        assert!(is_granted, "{outcome:?}");
+    }
+    w.run(RELEASE);
+    assert!(matches!(w.run(create(busy)), Outcome::Reserved { .. }));
+
+    assert!(upgrade::encode_at(8, &create(busy)).is_err());
+    let line = hex::encode(codec::encode_command(&inside(busy, RELEASE)));
+    assert_eq!(compare("in-folder.hex", &line), line);
 }
 
 fn locked(open: OpenId) -> Command {

@@ -137,6 +137,7 @@ fn step() -> impl Strategy<Value = Action> {
 const PERMIT: Permit<'static> = Permit {
     uses: &|_| true,
     is_settled: true,
+    folder: None,
     may_change: &|_, _| true,
 };
 const KINDS: [IoKind; 9] = [

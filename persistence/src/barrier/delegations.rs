@@ -16,7 +16,7 @@ use persistence_model::{
 use raftstore::{Passed, Point};
 use tokio::time::Instant;
 
-use super::propose::Proposer;
+use super::{late_writes, propose::Proposer};
 use crate::config::Fence;
 use crate::error::StoreError;
 use crate::peer::rpc::{Answer, Call};
@@ -225,24 +225,30 @@ impl Proposer {
     /// by the log.
     pub(crate) async fn decide(
         self: &Arc<Self>,
-        command: Command,
+        (command, folder): (Command, Option<FileKey>),
         may_answer: bool,
         timeout: Duration,
     ) -> Result<Outcome, StoreError> {
         let deadline = Instant::now() + timeout;
-        if may_answer && let Some(outcome) = self.answer_here(&command, deadline).await? {
-            return Ok(outcome);
+        if may_answer {
+            let here = || self.answer_here(&command, folder, deadline);
+            if let Some(outcome) = here().await? {
+                return Ok(outcome);
+            }
+            if late_writes::announce(self, &command, folder).await
+                && let Some(outcome) = here().await?
+            {
+                return Ok(outcome);
+            }
         }
-        if let Command::OpenFile(request) | Command::ReserveOpen(request) = &command {
-            self.changed_files.count(&self.node, request);
-        }
-        self.flush_and_decide(command, deadline).await
+        self.flush_and_decide(command, folder, deadline).await
     }
 
     /// Boxed, so that no caller's future contains those of Raft.
     fn flush_and_decide(
         self: &Arc<Self>,
         command: Command,
+        folder: Option<FileKey>,
         deadline: Instant,
     ) -> futures::future::BoxFuture<'_, Result<Outcome, StoreError>> {
         Box::pin(async move {
@@ -256,10 +262,14 @@ impl Proposer {
             self.flush(locks, |state| state.local_files_met_by(&command), deadline)
                 .await?;
             let moved = match &command {
-                Command::RenameIntent { open, .. } => Some(*open),
+                Command::RenameIntent { open, by, .. } => Some((*open, *by)),
                 _ => None,
             };
-            let outcome = match moved.filter(|open| self.is_directory(*open)) {
+            let command = match folder.filter(|_| self.node.with_state(State::blocks_files)) {
+                Some(folder) => Command::InFolder(folder, Box::new(command)),
+                None => command,
+            };
+            let outcome = match moved.filter(|(open, _)| self.is_directory(*open)) {
                 Some(directory) => self.move_directory(directory, command, deadline).await,
                 None => self.decide_by_log(command, deadline).await,
             };
@@ -440,7 +450,7 @@ impl Proposer {
     /// share by itself; opens made just before come into the records before it moves.
     async fn move_directory(
         self: &Arc<Self>,
-        directory: OpenId,
+        (directory, by): (OpenId, Incarnation),
         intent: Command,
         deadline: Instant,
     ) -> Result<Outcome, StoreError> {
@@ -451,9 +461,6 @@ impl Proposer {
             }
             self.bring_everywhere(deadline).await?;
             let is_open_beneath = |state: &State| state.is_open_beneath(directory);
-            let Command::RenameIntent { by, .. } = intent else {
-                return Ok(outcome);
-            };
             if !self.node.with_state(is_open_beneath) {
                 return Ok(outcome);
             }

@@ -1,8 +1,8 @@
 //! Keeps this node's `LateWriter` records true: the files that it may change although no recorded
 //! open shows it. They are blocked if the node ends without a fence.
 //!
-//! The node announces a file before it opens that file for changes without the log. It removes a
-//! record when the file is no longer in such use, and its earlier I/O has returned.
+//! The node announces a file, or its folder, before it changes that file without the log. It removes
+//! a record when it is no longer in such use, and its earlier I/O has returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,10 +11,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use persistence_model::{
     Command, FenceCommand, FileKey, Incarnation, LATE_WRITERS_AT_ONCE, LateWriter, LocalChange,
-    OpenRequest, Outcome, RequestedDurability, ShareId, State, WithLocks,
+    Outcome, RequestedDurability, ShareId, State, WithLocks,
 };
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use super::propose::Proposer;
 use crate::error::StoreError;
@@ -23,30 +22,38 @@ use crate::replica::log_entry::Entry;
 
 /// Pause between two rounds, while there is work.
 const PAUSE: Duration = Duration::from_millis(100);
-/// An announced file that is not opened for so long is given up.
+/// An announcement that is not used for so long is given up.
 const IDLE: Duration = Duration::from_secs(2);
-/// A file is announced after so many opens for changes, each within [`IDLE`] of the last.
-const OPENS_MIN: u32 = 2;
-/// Files whose opens are counted, and files that are announced.
-const FILES_MAX: usize = 4096;
+/// Folders are announced from so many changes of different files on, each within [`IDLE`] of the
+/// last. A single save then blocks no folder.
+const SERIES_MIN: u32 = 8;
+/// The most announcements of a node.
+const ANNOUNCED_MAX: usize = 4096;
 /// Longest wait for one command.
 const PROPOSE_MAX: Duration = Duration::from_secs(5);
 
-/// The files that this node opens for changes again and again.
+/// The files and folders that this node changes without the log.
 #[derive(Default)]
-pub(crate) struct ChangedFiles {
-    files: Mutex<Files>,
-    /// Ends the pause between two rounds.
-    is_wanted: Notify,
-}
+pub(crate) struct ChangedFiles(Mutex<Announcements>);
 
 #[derive(Default)]
-struct Files {
-    /// How often the log has opened each, and when last.
-    counted: BTreeMap<FileKey, (u32, Instant)>,
-    wanted: BTreeMap<FileKey, (ShareId, String)>,
-    /// When each was last used.
-    announced: BTreeMap<FileKey, Instant>,
+struct Announcements {
+    by_key: BTreeMap<FileKey, Announcement>,
+    series: Option<Series>,
+}
+
+/// It is listed before it is proposed, so that its record never looks unused.
+struct Announcement {
+    used: Instant,
+    is_recorded: bool,
+}
+
+/// Changes that have followed each other closely.
+#[derive(Clone, Copy)]
+struct Series {
+    files: u32,
+    last: LocalChange,
+    at: Instant,
 }
 
 /// Tells whether this node's files will never be blocked for its silence, or never be used by
@@ -61,62 +68,147 @@ fn needs_no_record(node: &LocalNode, state: &State) -> bool {
         || (state.nodes()).all(|other| other.id == node.id || other.is_voter_only())
 }
 
+/// The keys of the file's own record and of its folder's. Either would show a change.
+fn keys_of(state: &State, change: LocalChange, folder: Option<FileKey>) -> [Option<FileKey>; 2] {
+    let file = match change {
+        LocalChange::File(file) => Some(file),
+        LocalChange::Name => None,
+    };
+    let folder = folder.and_then(|folder| state.folder_that_shows(change, folder));
+    [file, folder]
+}
+
+/// The share and path of a command that this node could decide. None: the log decides it anyway.
+fn place_of<'a>(state: &State, command: &'a Command) -> Option<(ShareId, &'a str)> {
+    match command {
+        Command::OpenFile(r) | Command::ReserveOpen(r) => {
+            let is_persistent = matches!(r.durability, RequestedDurability::Persistent { .. });
+            (!is_persistent && !r.replay).then_some((r.share, &r.path))
+        }
+        Command::RenameIntent { open, new_path, .. } => {
+            let open = state.open(*open).filter(|open| state.is_local(open.id))?;
+            Some((open.share, new_path))
+        }
+        _ => None,
+    }
+}
+
+impl Announcements {
+    /// Counts a change that no record shows, and chooses what to announce for it.
+    fn choose(&mut self, change: LocalChange, keys: [Option<FileKey>; 2]) -> Option<FileKey> {
+        let ([file, folder], now) = (keys, Instant::now());
+        let series = self.series.filter(|it| now - it.at < IDLE);
+        let is_repeated = file.is_some() && series.is_some_and(|it| it.last == change);
+        let files = series.map_or(1, |it| it.files.saturating_add(u32::from(!is_repeated)));
+        self.series = Some(Series {
+            files,
+            last: change,
+            at: now,
+        });
+        let key = match files >= SERIES_MIN {
+            true => folder.or(file)?,
+            false => file.filter(|_| is_repeated)?,
+        };
+        if self.by_key.len() >= ANNOUNCED_MAX {
+            self.by_key.retain(|_, it| now - it.used < IDLE);
+        }
+        let is_recent = |key| self.by_key.get(key).is_some_and(|it| now - it.used < IDLE);
+        let is_listed = keys.iter().flatten().any(is_recent);
+        (!is_listed && self.by_key.len() < ANNOUNCED_MAX).then_some(key)
+    }
+}
+
 impl ChangedFiles {
     /// Tells whether this node may begin a change without the log.
-    pub(super) fn permit(&self, node: &LocalNode, state: &State, change: LocalChange) -> bool {
+    pub(super) fn permit(
+        &self,
+        node: &LocalNode,
+        state: &State,
+        (change, folder): (LocalChange, Option<FileKey>),
+    ) -> bool {
         if needs_no_record(node, state) {
             return true;
         }
-        let LocalChange::File(file) = change else {
-            return false;
-        };
-        let mut files = self.files.lock();
-        let used = files.announced.get_mut(&file);
-        // The records end with their incarnation.
-        let used = used.filter(|_| state.is_late_writer(node.id, file));
-        used.map(|used| *used = Instant::now()).is_some()
+        let Announcements { by_key, series } = &mut *self.0.lock();
+        let mut keys = keys_of(state, change, folder).into_iter().flatten();
+        keys.any(|key| {
+            // The records end with their incarnation.
+            let usable = by_key.get_mut(&key);
+            let usable = usable.filter(|it| it.is_recorded && state.is_late_writer(node.id, key));
+            let Some(announcement) = usable else {
+                return false;
+            };
+            announcement.used = Instant::now();
+            if let Some(series) = series.as_mut().filter(|_| key.is_contents()) {
+                series.at = announcement.used;
+            }
+            true
+        })
     }
 
-    /// Counts an open that goes through the log.
-    pub(super) fn count(&self, node: &LocalNode, request: &OpenRequest) {
-        let Some(file) = request.file.filter(|_| request.may_change()) else {
-            return;
+    /// The announcement with which this node could decide a command, if one is worthwhile.
+    fn wanted(
+        &self,
+        node: &LocalNode,
+        state: &State,
+        (command, folder): (&Command, Option<FileKey>),
+    ) -> Option<(FileKey, ShareId, String)> {
+        let (change, (share, path)) = (command.local_change()?, place_of(state, command)?);
+        let holder = match change {
+            LocalChange::File(file) => state.holder_of(file),
+            LocalChange::Name => state.holder_of_names(),
         };
-        // The log decides every persistent open.
-        let is_persistent = matches!(request.durability, RequestedDurability::Persistent { .. });
-        let (is_useful, is_own) = node.with_state(|state| {
-            let is_own = (state.holder_of(file)).is_some_and(|(_, it)| it.node == node.id);
-            (
-                state.blocks_files() && !needs_no_record(node, state),
-                is_own,
-            )
-        });
-        if is_persistent || !is_useful {
-            return;
+        let (grip, _) = holder.filter(|(_, holder)| holder.node == node.id)?;
+        if !state.blocks_files() || needs_no_record(node, state) {
+            return None;
         }
-        let (file, now, mut files) = (file.unnamed(), Instant::now(), self.files.lock());
-        if files.counted.len() >= FILES_MAX {
-            files.counted.clear();
-        }
-        let (opens, last) = files.counted.entry(file).or_insert((0, now));
-        *opens = if now - *last < IDLE { *opens + 1 } else { 1 };
-        *last = now;
-        let is_frequent = *opens >= OPENS_MIN;
-        let has_room = files.announced.len() + files.wanted.len() < FILES_MAX;
-        if is_frequent && is_own && has_room && !files.announced.contains_key(&file) {
-            files.counted.remove(&file);
-            (files.wanted).insert(file, (request.share, request.path.clone()));
-            node.replica.has_late_writers.notify_one();
-            self.is_wanted.notify_one();
-        }
+        // Clients of other nodes may work in the folder of a single delegated file.
+        let keys = keys_of(state, change, folder.filter(|_| grip.file.is_none()));
+        let key = self.0.lock().choose(change, keys)?;
+        let path = match key.is_contents() {
+            true => format!("{}*", path.trim_end_matches(|letter| letter != '\\')),
+            false => path.to_owned(),
+        };
+        Some((key, share, path))
     }
 
-    /// Stops using the files that are idle, and returns the others.
-    fn in_use(&self) -> BTreeSet<FileKey> {
-        let mut files = self.files.lock();
-        files.announced.retain(|_, used| used.elapsed() < IDLE);
-        files.announced.keys().copied().collect()
+    /// Ends the announcements that are idle, and returns the records that no other one needs.
+    fn unused(&self, node: &LocalNode, state: &State) -> Vec<LateWriter> {
+        let by_key = &mut self.0.lock().by_key;
+        by_key.retain(|_, it| it.used.elapsed() < IDLE);
+        let unused = (state.late_writers_of(node.id)).filter(|it| !by_key.contains_key(&it.file));
+        unused.cloned().collect()
     }
+}
+
+/// Announces the file or folder of a command that could not be decided here. True: try it again.
+pub(super) async fn announce(
+    proposer: &Proposer,
+    command: &Command,
+    folder: Option<FileKey>,
+) -> bool {
+    let (node, changed) = (&proposer.node, &proposer.changed_files);
+    let wanted = node.with_state(|state| changed.wanted(node, state, (command, folder)));
+    let (Some(file), Some(by)) = (wanted, node.live_incarnation(node.id)) else {
+        return false;
+    };
+    let (key, used) = (file.0, Instant::now());
+    let is_recorded = false;
+    (changed.0.lock().by_key).insert(key, Announcement { used, is_recorded });
+    let (node, files) = (node.id, vec![file]);
+    let outcome = Box::pin(propose(
+        proposer,
+        FenceCommand::MayChange { node, by, files },
+    ))
+    .await;
+    let by_key = &mut changed.0.lock().by_key;
+    // After a long wait it counts as idle, and its record may be about to go.
+    match by_key.get_mut(&key).filter(|it| it.used == used) {
+        Some(announcement) if outcome == Ok(Outcome::Done) => announcement.is_recorded = true,
+        Some(_) => drop(by_key.remove(&key)),
+        None => {}
+    }
+    by_key.get(&key).is_some_and(|it| it.is_recorded)
 }
 
 /// Costs nothing while this node has no such records.
@@ -131,56 +223,29 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
     loop {
         node.replica.has_late_writers.notified().await;
         while let Some(by) = node.live_incarnation(node.id) {
-            let is_wanted = !proposer.changed_files.files.lock().wanted.is_empty();
-            if !is_wanted && !node.with_state(has_records) {
+            if !node.with_state(has_records) {
                 break;
             }
-            if let Err(error) = round(&proposer, by).await {
+            sleep(PAUSE).await;
+            if let Err(error) = settle(&proposer, by).await {
                 tracing::debug!(%error, "the files that this node may change are not updated yet");
-                sleep(PAUSE).await;
             }
         }
     }
 }
 
-/// Announces files as soon as they are wanted, and settles the idle ones after a pause. Both never
-/// overlap: a file that was just announced would look idle.
-async fn round(proposer: &Arc<Proposer>, by: Incarnation) -> Result<(), StoreError> {
-    let (end, is_wanted) = (Instant::now() + PAUSE, &proposer.changed_files.is_wanted);
-    announce(proposer, by).await?;
-    while Instant::now() < end && timeout_at(end, is_wanted.notified()).await.is_ok() {
-        announce(proposer, by).await?;
-    }
-    settle(proposer, by).await
-}
-
-async fn announce(proposer: &Proposer, by: Incarnation) -> Result<(), StoreError> {
-    let wanted = std::mem::take(&mut proposer.changed_files.files.lock().wanted);
-    let wanted = wanted.into_iter().take(LATE_WRITERS_AT_ONCE);
-    let files: Vec<_> = wanted.map(|(file, it)| (file, it.0, it.1)).collect();
-    if files.is_empty() {
-        return Ok(());
-    }
-    let keys: Vec<FileKey> = files.iter().map(|it| it.0).collect();
-    let node = proposer.node.id;
-    if propose(proposer, FenceCommand::MayChange { node, by, files }).await? == Outcome::Done {
-        let used = keys.into_iter().map(|file| (file, Instant::now()));
-        proposer.changed_files.files.lock().announced.extend(used);
-    }
-    Ok(())
-}
-
+/// Removes the unused records. One that is announced again meanwhile has changed, and so stays.
 async fn settle(proposer: &Arc<Proposer>, by: Incarnation) -> Result<(), StoreError> {
-    let (node, in_use) = (&proposer.node, proposer.changed_files.in_use());
-    let mut writers: Vec<LateWriter> = node.with_state(|state| {
-        let unused = (state.late_writers_of(node.id)).filter(|it| !in_use.contains(&it.file));
-        unused.cloned().collect()
-    });
+    let node = &proposer.node;
+    let mut writers = node.with_state(|state| proposer.changed_files.unused(node, state));
     if writers.is_empty() {
         return Ok(());
     }
     // From here on a local open is recorded or closed, and an open that was taken admits no I/O.
-    let files = |_: &State| writers.iter().map(|it| it.file).collect();
+    let files = |state: &State| match writers.iter().any(|it| it.file.is_contents()) {
+        true => state.local_files().into_iter().map(|it| it.0).collect(),
+        false => writers.iter().map(|it| it.file).collect(),
+    };
     (proposer.flush(WithLocks::No, files, Instant::now() + PROPOSE_MAX)).await?;
     node.raft.read_barrier(PROPOSE_MAX).await?;
     let inflight = &node.replica.inflight;
@@ -191,8 +256,12 @@ async fn settle(proposer: &Arc<Proposer>, by: Incarnation) -> Result<(), StoreEr
     let hanging = inflight.accesses();
     let hanging = hanging.intersection(&earlier);
     let hanging: BTreeSet<FileKey> = hanging.flat_map(|it| [it.0, it.0.unnamed()]).collect();
+    let may_hang = |key: FileKey| match key.is_contents() {
+        true => hanging.iter().any(|file| file.volume == key.volume),
+        false => hanging.contains(&key),
+    };
     // This process knows nothing of the I/O of an earlier one.
-    writers.retain(|it| !hanging.contains(&it.file) && !inflight.is_incomplete());
+    writers.retain(|it| !may_hang(it.file) && !inflight.is_incomplete());
     for writers in writers.chunks(LATE_WRITERS_AT_ONCE).map(<[_]>::to_vec) {
         let node = node.id;
         propose(proposer, FenceCommand::Settled { node, by, writers }).await?;

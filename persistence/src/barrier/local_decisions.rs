@@ -159,6 +159,7 @@ impl Proposer {
     pub(super) async fn answer_here(
         &self,
         command: &Command,
+        folder: Option<FileKey>,
         deadline: Instant,
     ) -> Result<Option<Outcome>, StoreError> {
         let Some(rule) = command.local_rule() else {
@@ -171,7 +172,7 @@ impl Proposer {
             }
             self.drain_released_opens(command, deadline).await?;
         }
-        let Some((outcome, files)) = self.try_locally(command, rule) else {
+        let Some((outcome, files)) = self.try_locally(command, folder, rule) else {
             return Ok(None);
         };
         match outcome {
@@ -189,7 +190,12 @@ impl Proposer {
     }
 
     /// The outcome, and the files that the command met.
-    fn try_locally(&self, command: &Command, rule: LocalRule) -> Option<(Outcome, Vec<FileKey>)> {
+    fn try_locally(
+        &self,
+        command: &Command,
+        folder: Option<FileKey>,
+        rule: LocalRule,
+    ) -> Option<(Outcome, Vec<FileKey>)> {
         let replica = &self.node.replica;
         let books = self.local.books.lock();
         let files = self.node.with_state(|state| state.files_met_by(command));
@@ -204,7 +210,10 @@ impl Proposer {
             uses: &|grip| !books.yielded.contains_key(&grip),
             is_settled: rule == LocalRule::Release
                 || files.iter().all(|file| replica.is_settled(*file)),
-            may_change: &|state, change| self.changed_files.permit(&self.node, state, change),
+            folder,
+            may_change: &|state, change| {
+                (self.changed_files).permit(&self.node, state, (change, folder))
+            },
         };
         let now = replica.log_time();
         let (outcome, is_first) = replica.decide(|state| {

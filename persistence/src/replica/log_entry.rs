@@ -115,7 +115,10 @@ impl Entry {
 #[must_use]
 pub fn describe_entry(bytes: &[u8]) -> String {
     let name = |command: &Command| {
-        let text = format!("{command:?}");
+        let text = match command {
+            Command::InFolder(_, command) => format!("{command:?}"),
+            command => format!("{command:?}"),
+        };
         text.split([' ', '(', '{'])
             .next()
             .unwrap_or_default()

@@ -281,10 +281,20 @@ impl Store {
         command: Command,
         timeout: Duration,
     ) -> Result<Outcome, StoreError> {
-        let may_answer = self.lease_valid();
-        self.parts
-            .proposer
-            .decide(command, may_answer, timeout)
+        (self.parts.proposer)
+            .decide((command, None), self.lease_valid(), timeout)
+            .await
+    }
+
+    /// As [`Store::propose`], with the directory of [`Command::InFolder`].
+    pub async fn propose_in(
+        &self,
+        folder: Option<persistence_model::FileKey>,
+        command: Command,
+    ) -> Result<Outcome, StoreError> {
+        let timeout = self.parts.node.config.proposal_timeout;
+        (self.parts.proposer)
+            .decide((command, folder), self.lease_valid(), timeout)
             .await
     }
 

@@ -149,12 +149,13 @@ impl ExclusiveOpen {
     /// SHARING_VIOLATION if such an open exists; FILE_CLOSED if this one is gone.
     pub async fn hold_name(&self, directory: smb_backend::FileKey) -> Result<IoGuard, Refusal> {
         let (store, name) = (&self.server.store, self.path.file_name());
+        let folder = self.share.file_key(directory);
         let claim = Command::ClaimName {
             open: self.open,
-            claim: name.map(|name| NameClaim::new(self.share.file_key(directory), name)),
+            claim: name.map(|name| NameClaim::new(folder, name)),
             by: store.incarnation(),
         };
-        match self.server.propose(claim).await? {
+        match self.server.propose_in(Some(folder), claim).await? {
             Outcome::Done => {}
             Outcome::MustWait { .. } => return Err(IN_USE),
             _ => return Err(CLOSED),

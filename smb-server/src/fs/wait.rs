@@ -36,13 +36,24 @@ pub(crate) async fn propose_and_wait(
     command: impl Fn() -> Command,
     ended: Option<(CancellationToken, NtStatus)>,
 ) -> Result<Outcome, Refusal> {
-    propose_and_wait_while(caller, command, ended, || true).await
+    propose_and_wait_in(caller, None, command, ended).await
+}
+
+/// [`propose_and_wait`] with the directory of [`Command::InFolder`].
+pub(crate) async fn propose_and_wait_in(
+    caller: &mut dyn Caller,
+    folder: Option<FileKey>,
+    command: impl Fn() -> Command,
+    ended: Option<(CancellationToken, NtStatus)>,
+) -> Result<Outcome, Refusal> {
+    propose_and_wait_while(caller, folder, command, ended, || true).await
 }
 
 /// [`propose_and_wait`] for a command that a wait can make obsolete. It returns the outcome that
 /// made it wait if `is_current` is false before a further try.
 pub(crate) async fn propose_and_wait_while(
     caller: &mut dyn Caller,
+    folder: Option<FileKey>,
     command: impl Fn() -> Command,
     ended: Option<(CancellationToken, NtStatus)>,
     is_current: impl Fn() -> bool,
@@ -50,7 +61,7 @@ pub(crate) async fn propose_and_wait_while(
     let mut watch: Option<(FileKey, _)> = None;
     let (mut since, mut _listed) = (None, None);
     loop {
-        let outcome = caller.server().propose(command()).await?;
+        let outcome = caller.server().propose_in(folder, command()).await?;
         let (Outcome::MustWait { file } | Outcome::LockConflict { file }) = outcome else {
             return Ok(outcome);
         };

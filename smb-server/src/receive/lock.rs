@@ -300,7 +300,7 @@ async fn propose_lock(
     // MS-SMB2 3.3.5.10
     // A lock that still waits when its open is closed has nothing left to lock.
     let ended = Some((open.ended.clone(), NtStatus::RANGE_NOT_LOCKED));
-    match propose_and_wait_while(ctx, command, ended, || waits_here).await? {
+    match propose_and_wait_while(ctx, None, command, ended, || waits_here).await? {
         Outcome::LockGranted | Outcome::LockAlreadyDone => Ok(()),
         Outcome::LockConflict { .. } | Outcome::MustWait { .. } => Err(Refusal::new(
             NtStatus::LOCK_NOT_GRANTED,

@@ -267,7 +267,17 @@ impl Server {
     /// # Errors
     /// FILE_NOT_AVAILABLE while the store cannot answer.
     pub async fn propose(&self, command: Command) -> Result<Outcome, Refusal> {
-        match tokio::time::timeout(self.config.propose_timeout, self.store.propose(command)).await {
+        self.propose_in(None, command).await
+    }
+
+    /// The same, with the directory of [`Command::InFolder`].
+    pub(crate) async fn propose_in(
+        &self,
+        folder: Option<persistence_model::FileKey>,
+        command: Command,
+    ) -> Result<Outcome, Refusal> {
+        let outcome = self.store.propose_in(folder, command);
+        match tokio::time::timeout(self.config.propose_timeout, outcome).await {
             Ok(outcome) => Ok(outcome?),
             Err(_) => Err(StoreError::Unknown.into()),
         }

@@ -132,10 +132,12 @@ impl Share {
 
     /// What the records call a name that is about to be given; None for the root.
     pub(crate) fn claim(&self, at: &Reached) -> Option<NameClaim> {
-        Some(NameClaim::new(
-            self.file_key(at.directory()?),
-            at.path().file_name()?,
-        ))
+        Some(NameClaim::new(self.folder(at)?, at.path().file_name()?))
+    }
+
+    /// The directory that holds a name.
+    pub(crate) fn folder(&self, at: &Reached) -> Option<persistence_model::FileKey> {
+        Some(self.file_key(at.directory()?))
     }
 
     /// Share.EncryptData: requests in clear are refused, also on trees that were connected before.

@@ -35,7 +35,15 @@ impl Records {
 }
 
 impl Store for Records {
-    fn propose(&self, mut command: Command) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+        self.propose_in(None, command)
+    }
+
+    fn propose_in(
+        &self,
+        folder: Option<FileKey>,
+        mut command: Command,
+    ) -> BoxFuture<'_, Result<Outcome, StoreError>> {
         if let Some(bug) = self.bug {
             super::plants::spoil(bug, &mut command);
             let answer = |state: &State| super::plants::answer(bug, &command, state);
@@ -49,7 +57,7 @@ impl Store for Records {
                 tokio::time::sleep(time).await;
             }
             self.trace(|| format!("proposes {command:?}"));
-            let outcome = self.store.propose(command).await;
+            let outcome = self.store.propose_in(folder, command).await;
             self.trace(|| format!("gets {outcome:?}"));
             let outcome = outcome?;
             if let (Outcome::Reclaimed(grant), Some(Bug::Reclaim)) = (&outcome, self.bug) {

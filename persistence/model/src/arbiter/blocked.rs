@@ -61,14 +61,15 @@ pub enum LocalChange {
 }
 
 impl Command {
-    pub(crate) fn local_change(&self) -> Option<LocalChange> {
+    /// The change that it begins. The confirmation of a local reservation continues that one's.
+    #[must_use]
+    pub fn local_change(&self) -> Option<LocalChange> {
         let of = |file: Option<FileKey>| {
             file.map_or(LocalChange::Name, |it| LocalChange::File(it.unnamed()))
         };
         match self {
             Self::OpenFile(r) => r.may_change().then(|| of(r.file)),
             Self::ReserveOpen(r) => Some(of(r.file)),
-            Self::ConfirmOpen { file, .. } => Some(of(Some(*file))),
             Self::RenameIntent { .. } => Some(LocalChange::Name),
             _ => None,
         }
@@ -86,14 +87,62 @@ impl State {
         (self.unfenced.keys()).any(|node| self.late_writers.contains_key(&(*node, key)))
     }
 
-    /// The blocked file or name that a command has to wait for.
-    pub(crate) fn blocked_by(&self, command: &Command) -> Option<FileKey> {
+    /// The blocked file, name or folder that a command has to wait for.
+    pub(crate) fn blocked_by(&self, command: &Command, folder: Option<FileKey>) -> Option<FileKey> {
         if self.unfenced.is_empty() {
             return None;
         }
         let (files, name) = self.used_by(command);
-        let files = files.into_iter().flatten().map(FileKey::unnamed);
-        (files.chain(name.map(NameClaim::key))).find(|key| self.has_unfenced_writer(*key))
+        let keys = files.into_iter().flatten().map(FileKey::unnamed);
+        (keys.chain(name.map(NameClaim::key)))
+            .find(|key| self.has_unfenced_writer(*key))
+            .or_else(|| self.blocked_folder(command, folder))
+    }
+
+    /// A command without a folder, such as the open of a file with hard links, may be in any.
+    fn blocked_folder(&self, command: &Command, folder: Option<FileKey>) -> Option<FileKey> {
+        if !self.enters_folder(command) {
+            return None;
+        }
+        if let Some(folder) = folder {
+            return Some(folder.contents()).filter(|key| self.has_unfenced_writer(*key));
+        }
+        let ([file, _], _) = self.used_by(command);
+        let writers = (self.unfenced_nodes()).flat_map(|node| self.late_writers_of(node));
+        let mut keys = writers.map(|it| it.file);
+        keys.find(|key| key.is_contents() && file.is_none_or(|file| file.volume == key.volume))
+    }
+
+    /// Tells whether a command gives access to a file or name that its client does not have yet.
+    fn enters_folder(&self, command: &Command) -> bool {
+        let is_replayed = |r: &OpenRequest| {
+            let guid = r.create_guid.filter(|_| r.replay);
+            let mut opens = guid
+                .into_iter()
+                .flat_map(|it| self.opens_by_create_guid(it));
+            opens.any(|open| open.client_guid == r.client_guid)
+        };
+        match command {
+            Command::OpenFile(r) | Command::ReserveOpen(r) => {
+                self.used_by(command) != ([None, None], None) && !is_replayed(r)
+            }
+            Command::RenameIntent { open, claim, .. } | Command::ClaimName { open, claim, .. } => {
+                claim.is_some() && self.open(*open).is_none_or(|open| open.claim != *claim)
+            }
+            _ => false,
+        }
+    }
+
+    /// The key of a folder's contents, if its record would show a local change. It shows none of a
+    /// file with recorded opens, because these are reclaimed without a folder.
+    #[must_use]
+    pub fn folder_that_shows(&self, change: LocalChange, folder: FileKey) -> Option<FileKey> {
+        match change {
+            LocalChange::File(file) if self.has_record_of(file) && !self.has_local_record(file) => {
+                None
+            }
+            _ => Some(folder.contents()),
+        }
     }
 
     /// The files and the name to which a command gives access.

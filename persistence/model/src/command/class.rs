@@ -214,7 +214,9 @@ impl Command {
             Self::BreakUndeliverable {
                 target: BreakTarget::Open(open),
             } => taken_by_close(state, *open),
-            Self::Consented { command, .. } => command.own_class(state),
+            Self::Consented { command, .. } | Self::InFolder(_, command) => {
+                command.own_class(state)
+            }
             Self::BringOpens { opens, .. } => {
                 opens.iter().map(|o| o.class).max().unwrap_or_default()
             }

@@ -61,13 +61,13 @@ pub enum FenceCommand {
         /// The incarnation that has ended.
         incarnation: Incarnation,
     },
-    /// A node announces files that it will open for changes without the log.
+    /// A node announces files and folders that it will change without the log.
     MayChange {
         /// The node.
         node: NodeId,
         /// Its present incarnation.
         by: Incarnation,
-        /// Each file with its share and path.
+        /// Each key, as in [`LateWriter`], with its share and path.
         files: Vec<(FileKey, ShareId, String)>,
     },
     /// A node has no change of these files left but through recorded opens.

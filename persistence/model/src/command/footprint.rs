@@ -259,7 +259,7 @@ impl Command {
             | Self::ClientUnblock { .. } => everywhere(Subject::Configuration),
             // It changes no open and no file, and is ignored for an open that is local.
             Self::ReportWrites(_) | Self::RecordKernelHandles(_) => plain(Subject::Configuration),
-            Self::Consented { command, .. } => command.footprint(),
+            Self::Consented { command, .. } | Self::InFolder(_, command) => command.footprint(),
             Self::ClusterInit { .. }
             | Self::Address(_)
             | Self::Fence(_)

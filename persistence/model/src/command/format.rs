@@ -19,6 +19,7 @@ impl Command {
             Self::DateNote(_) => level::DATES,
             Self::Delegate { .. } | Self::BringOpens { .. } => level::DELEGATIONS,
             Self::Consented { command, .. } => command.format().max(level::DELEGATIONS),
+            Self::InFolder(_, command) => command.format().max(level::BLOCKED_FILES),
             Self::Address(change) => of_address(change),
             Self::Snapshot(_, change) => of_snapshot(change),
             Self::Shadow(_, step) => of_shadow_copy(step),

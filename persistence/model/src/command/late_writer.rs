@@ -61,7 +61,7 @@ fn changed_by(open: &Open) -> impl Iterator<Item = Place<'_>> {
 
 fn is_fenced(state: &State, volumes: &[u64], (file, share, _): &Place<'_>) -> bool {
     // The key of a name has no volume.
-    let is_name = *file != file.unnamed();
+    let is_name = *file != file.unnamed() && !file.is_contents();
     let of_share = || state.share(*share).map(|share| share.settings.volume.id);
     let volume = if is_name {
         of_share()
@@ -97,7 +97,7 @@ fn remove(state: &mut State, node: NodeId, file: FileKey) {
     state.touch(RecordKey::LateWriter(node, file));
 }
 
-/// A node announces files that it will open for changes without the log.
+/// A node announces files and folders that it will change without the log.
 pub(crate) fn announce(
     state: &mut State,
     fx: &mut Effects,
@@ -109,7 +109,7 @@ pub(crate) fn announce(
         return reject(Rejection::LimitReached);
     }
     for (file, share, path) in files {
-        record(state, fx, node, (file.unnamed(), *share, path), false);
+        record(state, fx, node, (*file, *share, path), false);
     }
     Ok(Outcome::Done)
 }
@@ -275,9 +275,10 @@ impl State {
             && !self.is_ending(writer.node)
     }
 
-    /// Tells whether the records show that a node may change a file without a recorded open.
+    /// Tells whether the records show that a node may change a file, or the contents of a folder,
+    /// without a recorded open.
     #[must_use]
     pub fn is_late_writer(&self, node: NodeId, file: FileKey) -> bool {
-        self.late_writers.contains_key(&(node, file.unnamed()))
+        self.late_writers.contains_key(&(node, file))
     }
 }

@@ -550,4 +550,7 @@ pub enum Command {
     Journal(Box<storage::journal::JournalCommand>),
     /// Records a change of a file that other clients may miss. → Done | Refused
     Freshness(crate::FreshnessCommand),
+    /// A command with the directory of the name that it gives, or of the only name of the file that
+    /// it opens. A consent goes around it. → as the command
+    InFolder(FileKey, Box<Command>),
 }

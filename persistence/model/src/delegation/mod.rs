@@ -36,6 +36,8 @@ pub struct Permit<'a> {
     pub uses: &'a dyn Fn(Grip) -> bool,
     /// No READ or WRITE that was admitted earlier can still reach the files of the command.
     pub is_settled: bool,
+    /// The directory of the command, as in [`Command::InFolder`].
+    pub folder: Option<FileKey>,
     /// Whether the node may begin a change that no recorded open shows.
     pub may_change: &'a dyn Fn(&State, LocalChange) -> bool,
 }
@@ -52,7 +54,7 @@ impl State {
     ) -> Option<Outcome> {
         let rule = command.local_rule().filter(|_| self.delegates())?;
         let is_hidden = (command.local_change()).is_some_and(|it| !(permit.may_change)(self, it));
-        if is_hidden || self.blocked_by(command).is_some() {
+        if is_hidden || self.blocked_by(command, permit.folder).is_some() {
             return None;
         }
         match rule {

@@ -154,7 +154,7 @@ impl Command {
                 without_locks(LOG)
             }
             Self::Freshness(_) => LOG,
-            Self::Consented { command, .. } => Row {
+            Self::Consented { command, .. } | Self::InFolder(_, command) => Row {
                 local: None,
                 ..command.delegation_row()
             },

@@ -10,7 +10,7 @@ use crate::id::{FileKey, Incarnation, LogTime, NodeId, OpenId, ShareId};
 pub struct LateWriter {
     /// The node.
     pub node: NodeId,
-    /// The unnamed stream of the file, or the key of a claimed name.
+    /// The unnamed stream of the file, the key of a claimed name, or the contents of a folder.
     pub file: FileKey,
     /// The share of the file.
     pub share: ShareId,

@@ -134,6 +134,7 @@ impl World {
         let permit = Permit {
             uses: &|_| uses,
             is_settled: true,
+            folder: None,
             may_change: &|_, _| true,
         };
         let outcome = self

@@ -76,8 +76,16 @@ fn told(error: persistence::StoreError) -> StoreError {
 
 impl smb_server::Store for IncarnationStore {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+        self.propose_in(None, command)
+    }
+
+    fn propose_in(
+        &self,
+        folder: Option<FileKey>,
+        command: Command,
+    ) -> BoxFuture<'_, Result<Outcome, StoreError>> {
         Box::pin(async move {
-            match self.store.propose(command).await {
+            match self.store.propose_in(folder, command).await {
                 // No later try would fit into a log entry.
                 Err(persistence::StoreError::TooLarge { .. }) => Ok(Outcome::Refused(
                     smb_types::NtStatus::INSUFFICIENT_RESOURCES,

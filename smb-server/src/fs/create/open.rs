@@ -329,13 +329,10 @@ impl OpenAttempt<'_> {
         })
     }
 
-    async fn reserve(&mut self, request: &OpenRequest) -> Result<Outcome, Refusal> {
-        self.reserve_while(request, || true).await
-    }
-
     /// MustWait: `is_current` was false after a wait.
     async fn reserve_while(
         &mut self,
+        folder: Option<FileKey>,
         request: &OpenRequest,
         is_current: impl Fn() -> bool,
     ) -> Result<Outcome, Refusal> {
@@ -347,7 +344,7 @@ impl OpenAttempt<'_> {
             });
         }
         let command = || Command::ReserveOpen(Box::new(request.clone()));
-        propose_and_wait_while(self.caller, command, None, is_current).await
+        propose_and_wait_while(self.caller, folder, command, None, is_current).await
     }
 
     /// Opens or overwrites a file that exists. `file`: as it was opened to look at it.
@@ -402,11 +399,12 @@ impl OpenAttempt<'_> {
         let has_name = || !matches!(target.look_again(found, &handle), Ok(None));
         // A supposed replay may be none. Others wait for its reservation; an open that is taken
         // back would have refused them.
+        let folder = target.only_folder_of(found);
         let outcome = if overwrites || self.is_known {
-            self.reserve_while(&request, has_name).await?
+            self.reserve_while(folder, &request, has_name).await?
         } else {
             let command = || Command::OpenFile(Box::new(request.clone()));
-            propose_and_wait_while(self.caller, command, None, has_name).await?
+            propose_and_wait_while(self.caller, folder, command, None, has_name).await?
         };
         match outcome {
             Outcome::MustWait { .. } => Ok(AttemptEnd::Again),
@@ -502,7 +500,10 @@ impl OpenAttempt<'_> {
         })?;
         // A replay would take the empty file of the request that this one has waited for as its own.
         let is_free = || !matches!(target.find(), Ok(Some(_)));
-        match self.reserve_while(&request, is_free).await? {
+        match self
+            .reserve_while(target.folder(), &request, is_free)
+            .await?
+        {
             Outcome::MustWait { .. } => Ok(AttemptEnd::Again),
             Outcome::Reserved {
                 open,

@@ -206,8 +206,16 @@ impl<'a> TargetFile<'a> {
 
     /// The name of a file that was found, also by its short name.
     pub(super) fn claim_of(&self, found: &Found) -> Option<NameClaim> {
-        let directory = self.tree.share.file_key(self.at.directory()?);
-        Some(NameClaim::new(directory, found.path.file_name()?))
+        Some(NameClaim::new(self.folder()?, found.path.file_name()?))
+    }
+
+    pub(super) fn folder(&self) -> Option<persistence_model::FileKey> {
+        self.tree.share.folder(&self.at)
+    }
+
+    /// None for a file with hard links.
+    pub(super) fn only_folder_of(&self, found: &Found) -> Option<persistence_model::FileKey> {
+        (self.folder()).filter(|_| found.metadata.links <= 1 || found.metadata.is_directory())
     }
 
     /// The key that the named stream will have; None: no stream is named, or its file is missing.
@@ -221,7 +229,7 @@ impl<'a> TargetFile<'a> {
     pub(super) fn key_of_parent(&self) -> Option<persistence_model::FileKey> {
         match self.stream() {
             Some(_) => self.key_of_new_stream().map(|key| key.unnamed()),
-            None => (self.at.directory()).map(|key| self.tree.share.file_key(key)),
+            None => self.folder(),
         }
     }
 

@@ -14,7 +14,7 @@ use crate::{
         location,
         target::Target,
         view::{self, TreeView},
-        wait::propose_and_wait,
+        wait::{propose_and_wait, propose_and_wait_in},
     },
     state::{Open, junction::is_junction},
     store::StoreExt as _,
@@ -204,7 +204,8 @@ pub(super) async fn claim(
         claim,
         by,
     };
-    check_outcome(&propose_and_wait(caller, command, ended).await?)
+    let folder = open.tree.share.folder(at);
+    check_outcome(&propose_and_wait_in(caller, folder, command, ended).await?)
 }
 
 /// Tells whether a file or one of its streams is open at any node. With the name held, no open by

@@ -32,7 +32,7 @@ use crate::{
         location, recycle, semantics,
         target::Target,
         view,
-        wait::propose_and_wait,
+        wait::propose_and_wait_in,
     },
     state::{Open, Server},
     store::StoreExt as _,
@@ -314,7 +314,8 @@ pub(super) async fn announce(
         claim,
         by,
     };
-    let outcome = propose_and_wait(caller, intent, ended).await?;
+    let folder = open.tree.share.folder(&to.at);
+    let outcome = propose_and_wait_in(caller, folder, intent, ended).await?;
     check_outcome(&outcome)
 }
 

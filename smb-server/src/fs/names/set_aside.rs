@@ -28,7 +28,7 @@ use crate::{
         deletion::backend_key,
         location,
         target::Target,
-        wait::propose_and_wait,
+        wait::{propose_and_wait, propose_and_wait_in},
     },
     state::Open,
     store::{IoGuard, StoreExt as _},
@@ -167,7 +167,8 @@ pub(super) async fn make_way(
     let request = opening(caller, open, &path, occupant)?;
     let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
     let command = || Command::OpenFile(Box::new(request.clone()));
-    let opened = match propose_and_wait(caller, command, ended).await? {
+    let folder = open.tree.share.folder(&new_name.at);
+    let opened = match propose_and_wait_in(caller, folder, command, ended).await? {
         Outcome::Opened(grant) => grant.open,
         // MS-FSA 2.1.5.15.12
         Outcome::Refused(NtStatus::SHARING_VIOLATION) => {

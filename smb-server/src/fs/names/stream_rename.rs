@@ -26,7 +26,7 @@ use crate::{
         deletion::{self, backend_key},
         kernel_lease, location,
         target::record_path,
-        wait::propose_and_wait,
+        wait::propose_and_wait_in,
     },
     state::Open,
     store::StoreExt as _,
@@ -75,7 +75,8 @@ pub(super) async fn rename(
         by,
     };
     let ended = Some((open.ended.clone(), NtStatus::FILE_CLOSED));
-    check_outcome(&propose_and_wait(caller, intent, ended).await?)?;
+    let folder = open.tree.share.folder(&rename.at);
+    check_outcome(&propose_and_wait_in(caller, folder, intent, ended).await?)?;
     let result = rename.carry_out(caller, change, &asker).await;
     let end = match &result {
         Ok(true) => Command::StreamRenamed {

@@ -67,7 +67,10 @@ impl OpenAttempt<'_> {
             ..Wanted::default()
         };
         let request = anonymous(self.request(wanted)?);
-        let reservation = match self.reserve(&request).await? {
+        let reservation = match self
+            .reserve_while(target.folder(), &request, || true)
+            .await?
+        {
             Outcome::Reserved { open, .. } => open,
             Outcome::Refused(status) => return Err(Refusal::new(status, "the file is being made")),
             _ => {

@@ -123,6 +123,6 @@ impl OpenAttempt<'_> {
             granted: self.params.access.without(AccessMask::MAXIMUM_ALLOWED),
             ..Wanted::default()
         })?;
-        self.reserve(&request).await
+        self.reserve_while(None, &request, || true).await
     }
 }
