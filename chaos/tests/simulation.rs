@@ -30,6 +30,7 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::DeleteOnClose | Bug::Rename => 10,
         Bug::PosixUnlock => 15,
         Bug::Break => 16,
+        Bug::AssumeDead => 33,
         Bug::LockReplay => 36,
         Bug::Consent => 40,
         Bug::Barrier => 106,
@@ -109,7 +110,7 @@ const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove 
     UserRemove UserUnlock GroupAdd GroupChange GroupRemove GroupMember TokenAdd TokenUse \
     AdminTokenAdd AdminTokenRemove SessionClose OpenClose ClientBlock ClientUnblock ClusterSet \
     DomainSet LogonFailed LogonSucceeded SetOpenClass ClusterKeyCreate ClusterOptionSet \
-    Keytab Incident Storage Journal";
+    Keytab Incident Storage Journal InFolder";
 /// Commands that need a file system that hangs, a local program, or a client that hangs or loses
 /// its last channel at the moment of a break: the tests of `smb-server` cause them.
 const NOT_SIMULATED: &str = "ReclaimWaits BreakUndeliverable Freshness";

@@ -112,11 +112,13 @@ pub enum Bug {
     JournalRelease,
     /// A failover journal begins with a size that lacks the file's last growth
     JournalSize,
+    /// A silent node without a fence is taken to have stopped writing
+    AssumeDead,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Barrier,
         Self::Break,
         Self::Reclaim,
@@ -135,13 +137,14 @@ impl Bug {
         Self::PosixUnlock,
         Self::JournalRelease,
         Self::JournalSize,
+        Self::AssumeDead,
     ];
 
     /// The program that can show it.
     #[must_use]
     pub const fn program(self) -> Program {
         match self {
-            Self::JournalRelease | Self::JournalSize => Program::Journal,
+            Self::JournalRelease | Self::JournalSize | Self::AssumeDead => Program::Journal,
             _ => Program::Workload,
         }
     }

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use persistence::{Fence, FenceAgent, Store};
 use persistence_model::Node;
 
+use super::super::Bug;
 use super::super::process::Process;
 use super::super::world::End;
 use super::node::{LEASE, MARGIN};
@@ -30,8 +31,8 @@ pub(super) fn is_missing(process: &Process) -> bool {
 
 /// The fence in a node's configuration. Beside the power switch, which covers all storage, the
 /// unsafe setting only lets a node decide every command locally, as with a watchdog.
-pub(super) fn configured(process: &Process) -> Fence {
-    match is_missing(process) {
+pub(super) fn configured(process: &Process, bug: Option<Bug>) -> Fence {
+    match is_missing(process) && bug != Some(Bug::AssumeDead) {
         true => Fence::None,
         false => Fence::UnsafeAssumeDead,
     }

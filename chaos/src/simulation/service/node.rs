@@ -131,7 +131,7 @@ fn configure(service: &Service, process: &Process, identity: NodeIdentity) -> St
     config.advertise = Some(address(process.node));
     config.lease = LEASE;
     config.margin = MARGIN;
-    config.fence = super::fence::configured(process);
+    config.fence = super::fence::configured(process, service.bug);
     config.shared_for = SHARED;
     config.delegated_for = DELEGATED;
     config.boot_id = Some(cache::boot_id(process.node, process.boot));

@@ -30,6 +30,9 @@ pub(super) fn of(process: Process) -> impl Fn(Box<dyn FnOnce() + Send>) + Send +
             }
             let took = process.shared.with(|world| world.now) - submitted;
             if (took < LATE || is_unfenced) && !process.run.is_over() {
+                if took >= LATE {
+                    process.say(&format!("has a request that lands after {took:?}"));
+                }
                 request();
             }
         });
