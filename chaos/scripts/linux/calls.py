@@ -2,7 +2,7 @@
 
 Prints one line for each round, so that the caller sees progress.
 """
-import ctypes, errno, fcntl, itertools, mmap, os, sqlite3, sys
+import ctypes, errno, fcntl, itertools, mmap, os, sqlite3, sys, time
 
 BLOCK = 4096
 program, folder, stop = sys.argv[1:]
@@ -24,7 +24,8 @@ def repeated(call, *arguments):
             is_early_unlock = error.errno == errno.EINVAL and arguments[1] == fcntl.LOCK_UN
             if error.errno != errno.EAGAIN and not is_early_unlock:
                 raise
-            print("EAGAIN", flush=True)
+            print("repeated:", errno.errorcode[error.errno], flush=True)
+            time.sleep(0.1)
 
 
 def calls():

@@ -2,10 +2,9 @@
 
 holder_of() { at "$2" ip list --json | jq -e --arg address "$1" '.[] | select(.address | split("/")[0] == $address) | .node'; }
 
-# `fail KIND NODE OTHER`: takes a node away, and brings it back when another one has the address $public.
+# `fail KIND NODE OTHER`: takes a node away, and brings it back when `has_left NODE OTHER` says that its clients have moved.
 fail() {
   local node=$2 other=$3
-  has_moved() { [[ $(holder_of "$public" "$other") = [^$node] ]]; }
   case $1 in
     kill) kill -9 "${pid[$node]}" ;;
     stop) kill "${pid[$node]}" ;;
@@ -17,7 +16,7 @@ fail() {
       until_so at "$other" node confirm-dead "$node" --yes
       ;;
   esac
-  until_so has_moved
+  until_so has_left "$node" "$other"
   [ "$1" != power ] || { on "$node" ip address flush dev eth1 to "$public/32" && ip link set "node$node-1" up; }
   if [ "$1" = drain ]; then
     at "$other" node undrain "$node" >/dev/null
@@ -29,7 +28,7 @@ fail() {
 
 # Under emulation, initdb would take many minutes.
 prepare_postgres() {
-  local data=$work/programs/postgres as=(setpriv --reuid postgres --regid postgres --clear-groups env -C / "PATH=$(echo /usr/lib/postgresql/*/bin):$PATH")
+  local data=$shares/postgres/postgres as=(setpriv --reuid postgres --regid postgres --clear-groups env -C / "PATH=$(echo /usr/lib/postgresql/*/bin):$PATH")
   chmod 711 "$work" && install -d -o postgres "$data"
   "${as[@]}" sh -ec "initdb -k --no-sync -A trust --locale C $data; export PGHOST=$data; pg_ctl start -D $data -l /dev/null -o '-k $data -h \"\"'
     pgbench -qi postgres; pg_ctl stop -D $data" >/dev/null 2>&1
@@ -37,37 +36,69 @@ prepare_postgres() {
 }
 
 check_programs() {
-  local public=10.96.1.103 kinds=(kill drain stop power) count=${HOLDFAST_LINUX_KILLS:-8} number name node share failed=
-  local names=${HOLDFAST_LINUX_PROGRAMS:-calls locks sqlite qcow2 postgres}
-  mkdir -m 777 "$work/programs"
-  [[ $names != *postgres* ]] || prepare_postgres
-  at 1 share add "programs=$work/programs,ca" >/dev/null
-  at 1 share add "disks=$work/disks" --create --for qemu --grant ann >/dev/null
+  local public=10.96.1.103
   at 1 ip add "$public/24" >/dev/null
   until_so holder_of $public 1
-  guest "rm -f /run/stop"
+  serving() { holder_of $public 1; }
+  has_left() { [[ $(holder_of $public "$2") = [^$1] ]]; }
+  run_programs programs "//$public"
+}
+
+# The same without a floating IP: only the witness tells the client where to go.
+check_witness() {
+  local public=10.96.1.103
+  guest "/usr/bin/python3 $here/witness.py 10.96.1.11 10.96.1.12 10.96.1.13 2>&1 | tee /run/witness >/dev/kmsg &"
+  until_so guest "grep -q ready /run/witness"
+  registered() { at "$1" witness list --json | jq '[.. | .address? // empty | .[-1:] | tonumber]'; }
+  serving() { until_so has_left 0 1 && registered 1 | jq 'group_by(.) | max_by(length)[0]'; }
+  has_left() { registered "$2" | jq -e "length == $(wc -w <<<"$names") and all(. != $1)"; }
+  run_programs witness "-o witness,ip=10.96.1.11 //FILES"
+  guest "grep -c ^moves /run/witness"
+  echo "witness    $said moves of a mount"
+}
+
+# `run_programs CHECK SERVER`: the guest's one slow processor runs a group of programs at a time.
+run_programs() {
+  local group
+  for group in ${HOLDFAST_LINUX_PROGRAMS:-postgres,qcow2 calls,locks,sqlite git,rsync}; do run_group "$@" "${group//,/ }"; done
+}
+
+# Each program gets a share, because the kernel moves only one mount of a share.
+run_group() {
+  local check=$1 server=$2 kinds=(kill drain stop power) count=${HOLDFAST_LINUX_KILLS:-8} number name node failed=
+  local names=$3 shares=$storage/$check
+  mkdir -p "$shares"
+  at 1 user map ann --uid 2001 --gid 2001 >/dev/null
+  guest "rm -f /run/stop /run/*.code /run/*.log"
   for name in $names; do
-    [ "$name" = qcow2 ] && share=disks || share=programs
-    guest "(bash $here/programs.sh $name '$MOUNT_CA //$public/$share'; echo \$? >/run/$name.code) >/run/$name.log 2>&1 &"
+    [ "$name" = qcow2 ] || mkdir -m 777 "$shares/$name"
+    [ "$name" != postgres ] || prepare_postgres
+    case $name in
+      qcow2) at 1 share add "$check-$name=$shares/$name" --create --for qemu --grant ann ;;
+      git | rsync) at 1 share add "$check-$name=$shares/$name,ca" --set map=on --set posix=on ;;
+      *) at 1 share add "$check-$name=$shares/$name,ca" ;;
+    esac >/dev/null
+    guest "(bash $here/programs.sh $name '$MOUNT_CA $server/$check-$name'; echo \$? >/run/$name.code) >/run/$name.log 2>&1 &"
   done
   goes_on() { guest "bash $here/programs.sh go_on $names"; }
   for ((number = 0; number < count; number++)); do
     goes_on || return
-    node=$(holder_of $public 1)
+    node=$(serving)
     fail "${kinds[number % 4]}" "$node" $((node % 3 + 1))
-    echo "programs   failover $((number + 1)) of $count: ${kinds[number % 4]} of node $node"
+    printf '%-10s %s\n' "$check" "failover $((number + 1)) of $count: ${kinds[number % 4]} of node $node"
   done
   goes_on
   guest "touch /run/stop; for name in $names; do until [ -s /run/\$name.code ]; do sleep 0.5; done; done"
   for name in $names; do
     if guest "[ \$(cat /run/$name.code) = 0 ] || { tail -n 25 /run/$name.log; false; }"; then
-      guest "echo \$(grep -vc EAGAIN /run/$name.log) steps, \$(grep -c EAGAIN /run/$name.log) repeated calls"
-      echo "programs   $name: $said, no error"
+      guest "echo \$(grep -cE '^([0-9]+\$|progress)' /run/$name.log) steps, \$(grep -c ^repeated /run/$name.log) repeated, no other error
+        grep ^repeated /run/$name.log | sort | uniq -c"
+      printf '%-10s %s\n' "$check" "$name: $said"
     else
       failed+=" $name"
     fi
   done
-  [ -z "$failed" ] || { echo "programs   errors in:$failed" >&2 && return 1; }
+  [ -z "$failed" ] || { echo "$check: errors in:$failed" >&2 && return 1; }
   guest "umount /run/programs/*"
   at 1 status --json | jq -e '[.. | objects | select(.code? == "handles_lost")] == []' >/dev/null
 }

@@ -5,14 +5,26 @@
 GUEST_MACHINE=(-accel tcg -cpu max -m 1024 -nodefaults -display none -no-reboot -append "console=ttyS0 panic=-1 mitigations=off"
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap)
 
+# Prints the module for this version of sid's kernel.
+cifs_with_witness() {
+  local source=linux-source-$(cut -d. -f1,2 <<<"$1")
+  sid_install "linux-headers-$1" "$source" make gcc libc6-dev xz-utils || return
+  in_sid sh -ec "cd /usr/src
+    [ -d $source/scripts ] || tar xf $source.tar.xz $source/fs/smb $source/fs/nls $source/include/linux $source/scripts
+    cd $source; gcc -w -idirafter include -o ../linux-headers-$1/scripts/asn1_compiler scripts/asn1_compiler.c
+    make -s -j\$(nproc) -C ../linux-headers-$1 M=\$PWD/fs/smb/client CONFIG_CIFS_SWN_UPCALL=y CONFIG_DEBUG_INFO_BTF_MODULES= \
+      KCFLAGS='-DCONFIG_CIFS_SWN_UPCALL=1 -g0' modules >&2
+    cat fs/smb/client/cifs.ko"
+}
+
 # Prints the folder with `vmlinuz` and `initrd`, which are made once: of the kernel that a package depends on, or with `sid`
-# of Debian sid's.
+# of Debian sid's. With `sid-witness`, its SMB client is compiled again with the mount option `witness`, which Debian leaves out.
 guest_image() {
   local package=${1:-linux-image-amd64} out work version vmlinuz module name
   out=$CARGO_TARGET_DIR/linux-$(cat "${BASH_SOURCE[0]}" - <<<"$package" | sha256sum | cut -c1-12)
   [ -f "$out/initrd" ] && { echo "$out"; return; }
   work=$(mktemp -d)
-  if [ "$package" = sid ]; then
+  if [[ $package =~ ^sid(-witness)?$ ]]; then
     # shellcheck source=chaos/scripts/transports/sid.sh
     . "$(dirname "${BASH_SOURCE[0]}")/../transports/sid.sh"
     version=$(sid_kernel) || return
@@ -36,6 +48,7 @@ guest_image() {
     name=$(basename "$module" .xz)
     xz -dcf "$module" >"$work/root/modules/$name" && echo "/modules/$name"
   done >"$work/root/order"
+  [ "$package" != sid-witness ] || cifs_with_witness "$version" >"$work/root/modules/cifs.ko" || return
   cat >"$work/root/init" <<'INIT'
 #!/bin/busybox sh
 /bin/busybox --install /bin

@@ -7,8 +7,7 @@ here=$(dirname "$0") program=$1 mount=$2 folder=/run/programs/$1
 
 # Each program has a connection of its own, as it would on a machine of its own.
 mount_with() { mkdir -p "$folder" && $mount -o "nosharesock${1:+,$1}" "$folder" && mkdir -p "$folder/$program" && cd "$folder/$program"; }
-# The guest has one slow processor, which these loops would take from PostgreSQL.
-python() { nice -n 10 /usr/bin/python3 "$here/calls.py" "$1" "$PWD" /run/stop; }
+python() { /usr/bin/python3 "$here/calls.py" "$1" "$PWD" /run/stop; }
 
 run_calls() { mount_with && python calls; }
 run_locks() { mount_with && python locks; }
@@ -40,6 +39,60 @@ run_qcow2() {
   until qemu-img info image >/dev/null 2>&1; do sleep 0.5; done
   qemu-img check image
   if dmesg | grep -E 'I/O error|potential data loss'; then false; fi
+}
+
+reconnects() { sed -n 's/ session .* reconnects//p' /proc/fs/cifs/Stats; }
+
+# `rounds STEP`: runs a step that changes names again and again. The kernel can fail such a call when it reconnects, and the manual
+# says to run the program again. Any other failure, or one in the second run, is an error.
+rounds() {
+  local round=0 before
+  until [ -e /run/stop ]; do
+    before=$(reconnects)
+    if ! "$1" $((++round)) >"/run/$program.round" 2>&1; then
+      # The count grows before a call that has waited for the reconnect returns.
+      [ "$(reconnects)" != "$before" ] || { cat "/run/$program.round" && false; }
+      echo "repeated: $(head -n 1 "/run/$program.round" | tr -d 0-9)"
+      "$1" $round
+    fi
+    echo $round
+  done
+}
+
+posix_tree() {
+  mount_with posix
+  source=/run/$program.source
+  mkdir -p "$source/folder" && seq 9 | (cd "$source/folder" && xargs touch)
+  ln -s folder/1 "$source/link"
+}
+
+# The kernel shows the mount's own mode for a file that it has opened.
+mount_again() { cd / && umount "$folder" && mount_with posix; }
+
+run_git() {
+  local source
+  posix_tree
+  export GIT_CONFIG_GLOBAL=/run/git.config
+  printf '[user]\nname=ann\nemail=ann@example.com\n[safe]\ndirectory=*\n[maintenance]\nauto=false\n' >$GIT_CONFIG_GLOBAL
+  git init -q --template= . 2>/dev/null && cp -r "$source"/* .
+  # A failed git may leave its lock files.
+  commit() { rm -f .git/{index,HEAD,refs/heads/master}.lock && echo "$1" >"folder/$(($1 % 9 + 1))" && git add . && git commit -q --allow-empty -m "$1"; }
+  rounds commit
+  mount_again
+  git fsck --no-progress --no-dangling
+  [ -z "$(git status --porcelain)" ]
+  [ "$(git log --format=%s | uniq | wc -l)" = "$(git log -1 --format=%s)" ]
+}
+
+run_rsync() {
+  local source copy=(rsync -aHAX --no-owner --no-group --delete)
+  posix_tree
+  ln "$source/folder/2" "$source/second-name"
+  copy() { seq "$1" >"$source/folder/$(($1 % 9 + 1))" && "${copy[@]}" "$source/" copy/ && diff -r --no-dereference "$source" copy; }
+  rounds copy
+  mount_again
+  "${copy[@]}" --checksum --dry-run --itemize-changes --omit-dir-times "$source/" copy/ >/run/rsync.changes
+  if grep . /run/rsync.changes; then false; fi
 }
 
 # `programs.sh go_on PROGRAM...`: waits until each has made two more steps. Fails if one has ended, or stands still.

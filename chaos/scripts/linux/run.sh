@@ -1,8 +1,9 @@
 #!/bin/bash
 # `run.sh PROGRAM [CHECK...]`: the SMB client of the Linux kernel against three nodes, as root, in a network of its own.
-# Checks: trees, junctions, versions, links, watch, address, demo, anonymous, quotas, qemu, posix, names, programs. The guest is emulated:
-# only the rates of the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64,
-# or sid. HOLDFAST_LINUX_KILLS is the number of failovers in `names` and `programs`, and HOLDFAST_LINUX_PROGRAMS chooses programs.
+# Checks: trees, junctions, versions, links, watch, address, demo, anonymous, quotas, qemu, posix, names, programs, witness. The guest is
+# emulated: only the rates of the limited links mean anything. HOLDFAST_LINUX_KERNEL names another kernel metapackage than
+# linux-image-amd64, or sid, or sid-witness. HOLDFAST_LINUX_KILLS is the number of failovers in the last three checks.
+# HOLDFAST_LINUX_PROGRAMS has their groups of programs, and HOLDFAST_LINUX_STORAGE an empty directory for their shares.
 set -euo pipefail
 export HOLDFAST_YES=1
 here=$(cd "$(dirname "$0")" && pwd)
@@ -17,6 +18,7 @@ fi
 program=$1
 shift
 work=$(mktemp -d)
+storage=${HOLDFAST_LINUX_STORAGE:-$work}
 declare -A pid
 finish() {
   (($? == 0)) || tail -n 20 "$work"/*.log >&2 || true
@@ -351,6 +353,7 @@ if (($# == 0)); then
   set -- trees junctions versions links watch address demo anonymous quotas qemu
   # Linux 6.12 mounts with the extensions, but git finds changes in a fresh clone.
   if ((${said%%.*} >= 7)); then set -- "$@" posix names programs; else echo "posix, names and programs NOT RUN: they need Linux 7 (HOLDFAST_LINUX_KERNEL=sid)"; fi
+  if [ "${HOLDFAST_LINUX_KERNEL:-}" = sid-witness ]; then set -- "$@" witness; else echo "witness NOT RUN: it needs HOLDFAST_LINUX_KERNEL=sid-witness"; fi
 fi
 for check; do "check_$check"; done
 echo "all held"
