@@ -53,7 +53,7 @@ pub use faults::{Faults, Passed, Point, Reaction, Watcher};
 pub use machine::{Applied, Class, KeyChange, Machine};
 pub use status::{Leader, Member, Probe, Reach, Role, Status};
 pub use storage::completeness::member_mark;
-pub use store::{Origin, RaftStore};
+pub use store::{Origin, RaftStore, Silences};
 pub use transport::join::{JoinError, JoinGrant, join};
 pub use transport::messenger::Messenger;
 pub use transport::traffic::{Sent, Traffic};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use persistence_model::{Incarnation, NodeId};
 use raftstore::{CallError, Probe};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -127,14 +127,24 @@ impl FailureDetector {
             self.node().replica.watch_authority(),
             self.node().replica.watch_incarnations(),
         );
-        let mut attended = Attended::new();
+        let (mut attended, mut surveyed) = (Attended::new(), None);
+        let backdated = Arc::new(Notify::new());
         loop {
             leader.mark_unchanged();
             authority.mark_unchanged();
             incarnations.mark_unchanged();
             let is_settled = self.grantor.claim().await;
             let pause = match self.grantor.own_authority() {
-                Some(index) => self.review(index, &mut attended),
+                Some(index) => {
+                    if surveyed.replace(index) != Some(index) {
+                        let (grantor, backdated) = (self.grantor.clone(), backdated.clone());
+                        self.node().spawn(async move {
+                            grantor.backdate_leases(index).await;
+                            backdated.notify_one();
+                        });
+                    }
+                    self.review(index, &mut attended)
+                }
                 None => {
                     attended.clear();
                     self.grantor.resign();
@@ -146,6 +156,7 @@ impl FailureDetector {
                 changed = leader.changed() => if changed.is_err() { return },
                 _ = authority.changed() => {}
                 _ = incarnations.changed() => {}
+                () = backdated.notified() => {}
             }
         }
     }

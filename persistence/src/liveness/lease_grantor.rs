@@ -2,7 +2,7 @@
 //!
 //! The leader takes authority with an entry of the log. A renewal is answered only after a
 //! linearizable read has shown that the authority still stands, so no lease is granted after
-//! another node took it; the node that takes it waits one full lease before silence counts as
+//! another node took it; the node that takes it outwaits those leases before silence counts as
 //! death. An authority lasts for one term: a leader that is elected again takes a new one, and so
 //! carries out nothing that it decided while it had no quorum.
 
@@ -14,6 +14,7 @@ use persistence_model::{Incarnation, NodeId};
 use raftstore::{Leader, Passed, Point};
 
 use crate::barrier::propose::Proposer;
+use crate::liveness::earlier_leases::{Survey, survey};
 use crate::liveness::lease_table::{LeaseTable, Position, Renewal, Verdict};
 use crate::liveness::stalled_nodes::StalledNodes;
 use crate::peer::rpc::Answer;
@@ -93,6 +94,26 @@ impl LeaseGrantor {
                 tracing::debug!(%error, "authority was not taken");
                 false
             }
+        }
+    }
+
+    /// Counts the silence of the nodes that do not answer a new authority from the last moment at
+    /// which an earlier one can have renewed them. They first get a quarter of a lease to answer.
+    pub(crate) async fn backdate_leases(&self, authority: u64) {
+        let node = &self.proposer.node;
+        let step = node.config.lease / 8;
+        tokio::time::sleep(step).await;
+        if self.under(authority, |table, _| table.has_inherited()) != Some(true) {
+            return;
+        }
+        let found = async { Some((survey(node, step).await?, node.now_ms())) };
+        if let (Some((Survey { answered, silence }, at_ms)), ()) =
+            tokio::join!(found, tokio::time::sleep(step))
+        {
+            let is_silent = |id: NodeId| !answered.contains(&id.0);
+            self.under(authority, |table, _| {
+                table.backdate(is_silent, ms(silence), at_ms)
+            });
         }
     }
 

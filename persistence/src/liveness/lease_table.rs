@@ -3,10 +3,10 @@
 //!
 //! Lives in the memory of the node that has authority, and begins anew with every authority. Every
 //! node counts as renewed when it begins, because an earlier authority may have renewed any lease
-//! up to that moment, but not after it (it asks a quorum each time). Silence counts only while a
-//! quorum answers, and a verdict that rests on silence is withdrawn when the node answers or the
-//! quorum does not. Knows nothing of sockets, of why a node is silent or applies nothing, or of
-//! how its death is announced.
+//! up to that moment, but not after it (it asks a quorum each time). A survey can move that moment
+//! back. Silence counts only while a quorum answers, and a verdict that rests on silence is
+//! withdrawn when the node answers or the quorum does not. Knows nothing of sockets, of why a node
+//! is silent or applies nothing, or of how its death is announced.
 
 use std::collections::BTreeMap;
 
@@ -41,6 +41,8 @@ struct Given {
     refused_ms: Option<u64>,
     /// Its last renewal under this authority was granted, and it has not been silent since.
     is_well: bool,
+    /// It was live when this authority began, and its silence has not been restarted since.
+    is_inherited: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +68,7 @@ impl Given {
 
     /// Counts its silence from now on, and withdraws a verdict that rests on earlier silence.
     fn restart_silence(&mut self, now_ms: u64) {
-        self.renewed_ms = self.renewed_ms.max(now_ms);
+        (self.renewed_ms, self.is_inherited) = (self.renewed_ms.max(now_ms), false);
         if self.standing != Standing::Dead {
             self.standing = Standing::Alive;
         }
@@ -133,6 +135,7 @@ impl LeaseTable {
         live: impl IntoIterator<Item = (NodeId, Incarnation)>,
     ) {
         let mut before = std::mem::take(&mut self.nodes);
+        let is_inherited = before.is_empty();
         for (node, incarnation) in live {
             let given = before
                 .remove(&node)
@@ -146,8 +149,33 @@ impl LeaseTable {
                     progress: Progress::default(),
                     refused_ms: None,
                     is_well: false,
+                    is_inherited,
                 }),
             );
+        }
+    }
+
+    /// Tells whether a living node has not asked for its lease under this authority.
+    pub(crate) fn has_inherited(&self) -> bool {
+        let mut all = self.nodes.values();
+        all.any(|given| given.is_inherited && given.standing == Standing::Alive)
+    }
+
+    /// No earlier authority has renewed these nodes for `silence_ms`. A longer silence than a lease
+    /// is ignored: then all nodes may have been stopped or cut off, and need time to come back.
+    pub(crate) fn backdate(
+        &mut self,
+        is_meant: impl Fn(NodeId) -> bool,
+        silence_ms: u64,
+        now_ms: u64,
+    ) {
+        if silence_ms > self.lease_ms + self.margin_ms {
+            return;
+        }
+        for (node, given) in &mut self.nodes {
+            if given.is_inherited && is_meant(*node) {
+                given.renewed_ms = given.renewed_ms.min(now_ms.saturating_sub(silence_ms));
+            }
         }
     }
 
@@ -318,6 +346,18 @@ mod tests {
         let mut table = LeaseTable::new(77, 2000, 200, 1000);
         table.follow(1000, [(OWN, Incarnation(11)), A, B]);
         table
+    }
+
+    #[test]
+    fn a_survey_shortens_only_the_leases_of_earlier_authorities() {
+        let mut table = table();
+        table.heard(B.0, B.1, 1000);
+        table.backdate(|_| true, 2201, 1500);
+        table.backdate(|node| node != A.0, 1400, 1500);
+        table.backdate(|_| true, 1200, 1500);
+        assert_eq!(look_until(&mut table, 1500, 2500), []);
+        assert_eq!(look_until(&mut table, 2500, 2501), [A]);
+        assert_eq!(look_until(&mut table, 2501, 3200), []);
     }
 
     /// Looks often enough, as the failure detector does, and returns all that are condemned on the

@@ -1,5 +1,6 @@
 //! Which nodes may serve: node leases, the failure detector, fencing and the end of a node.
 
+mod earlier_leases;
 pub(crate) mod evidence;
 pub(crate) mod exclusive;
 pub(crate) mod exit_report;

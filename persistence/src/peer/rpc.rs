@@ -66,6 +66,8 @@ pub(crate) enum Call {
     Exited { incarnation: Incarnation },
     /// Can you connect to the sender? Answered with `Done` or `Refused`.
     ProbeSender,
+    /// For how long have you got no request from each node?
+    Silences,
 }
 
 /// The answer.
@@ -111,6 +113,8 @@ pub(crate) enum Answer {
         certificate_pem: String,
         key_pem: SecretText,
     },
+    /// The requested report.
+    Silences(raftstore::Silences),
 }
 
 /// A text that is never logged.
@@ -209,6 +213,7 @@ mod tests {
         assert_eq!(encode(&Call::MayWrite { incarnation }), [19, 4]);
         assert_eq!(encode(&Call::Exited { incarnation }), [20, 4]);
         assert_eq!(encode(&Call::ProbeSender), [21]);
+        assert_eq!(encode(&Call::Silences), [22]);
         assert_eq!(encode(&Answer::Live(Some(incarnation))), [12, 1, 4]);
         for answer in [Answer::Over, Answer::Renewed { lease_ms: 70_000 }] {
             assert_eq!(decode::<Answer>(&encode(&answer)), Some(answer));

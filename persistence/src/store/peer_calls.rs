@@ -117,6 +117,7 @@ impl Parts {
             Call::MayWrite { incarnation } => self.fencing.answer_may_write(from, incarnation),
             Call::Exited { incarnation } => self.detector.answer_exited(from, incarnation),
             Call::ProbeSender => unreachable_leader::answer_probe(&self.node, from).await,
+            Call::Silences => Answer::Silences(self.node.raft.silences()),
             Call::LiveIncarnation => Answer::Live(self.node.live_incarnation(from)),
             Call::ConfirmDead { node, incarnation } => {
                 self.fencing.answer_confirmation(node, incarnation).await

@@ -70,6 +70,7 @@ pub(crate) struct Core {
     pub(super) standing: watch::Sender<Standing>,
     /// When this node may want an election.
     pub(super) pace: Mutex<ElectionPace>,
+    pub(super) last_heard: super::silences::LastHeard,
     /// Until then it listens to no leader: it may have forgotten that it voted for another one.
     pub(super) deaf_until: Option<tokio::time::Instant>,
     /// Why this node ended by its own decision.

@@ -17,6 +17,7 @@ pub(crate) mod pending_proposals;
 mod power_loss_recovery;
 mod propose;
 mod reach;
+mod silences;
 mod snapshots;
 mod stalled_disk;
 mod standstill;
@@ -24,6 +25,7 @@ mod standstill;
 use self::core::{Core, set_if_changed};
 
 pub use backup::Origin;
+pub use silences::Silences;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -150,6 +152,7 @@ impl RaftStore {
             members_turn: tokio::sync::Mutex::default(),
             standing: watch::Sender::new(standing),
             pace: Mutex::new(ElectionPace::new(config.timing)),
+            last_heard: silences::LastHeard::new(),
             deaf_until: standing
                 .has_forgotten_votes()
                 .then(|| tokio::time::Instant::now() + config.timing.old_votes_max()),

@@ -37,6 +37,7 @@ fn wait_end(timeout: Duration) -> tokio::time::Instant {
 
 impl Service for Core {
     fn serve(self: Arc<Self>, from: u64, request: Request) -> BoxFuture<'static, Response> {
+        self.last_heard.note(from);
         async move { self.answer(from, request).await }.boxed()
     }
 

@@ -46,9 +46,12 @@ const SUPERSEDED: &str = "the cluster continued without entries that this node h
 impl Timing {
     /// How long a vote may count that its node has forgotten: until its candidate has given up, and
     /// until every leader that it would have ended has either heard from others or stepped down.
-    /// Twice that, because clocks differ.
+    /// Twice that, because clocks differ. Other nodes may have the default timing.
     pub(crate) fn old_votes_max(self) -> Duration {
-        self.quorum_silence_max() * 2 + VOTE_MAX
+        self.quorum_silence_max()
+            .max(Self::default().quorum_silence_max())
+            * 2
+            + VOTE_MAX
     }
 }
 

@@ -31,6 +31,10 @@ pub(super) fn store_config_of(
     options.name.clone_from(&config.name);
     options.lease = config.lease();
     options.margin = config.lease() / 10;
+    // A leader must be replaced before its lease ends.
+    let timing = &mut options.timing;
+    timing.election_min = (config.lease() / 5).clamp(timing.election_min / 2, timing.election_min);
+    timing.election_max = 2 * timing.election_min;
     options.fence = config.fence();
     options.environment.refusal_proves_exit = false;
     Ok(options)
