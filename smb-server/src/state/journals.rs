@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use persistence_model::{FileKey, JournalRecord, OpenId, State};
 use smb_backend::{
     BackendFile,
-    journal::{FoundJournal, Journal},
+    journal::{Budget, FoundJournal, Journal},
     name::eq_ignore_case,
 };
 use tokio::sync::{Notify, Semaphore};
@@ -30,6 +30,7 @@ pub(crate) struct LocalJournals {
     pub(crate) by_file: Mutex<BTreeMap<FileKey, Arc<LocalJournal>>>,
     pub(crate) lost_writers: LostWriters,
     pub(crate) merges: Semaphore,
+    pub(crate) budget: Arc<Budget>,
     /// Threads that wait for blocked files without a journal, so that those are recovered first.
     pub(crate) urgent: Arc<Semaphore>,
     /// How many holders were started.
@@ -50,6 +51,7 @@ impl Default for LocalJournals {
             by_file: Mutex::default(),
             lost_writers: LostWriters::default(),
             merges: Semaphore::new(MERGES_MAX),
+            budget: Arc::default(),
             urgent: Arc::new(Semaphore::new(URGENT_MAX)),
             started: AtomicU64::new(0),
             awaited: Notify::new(),

@@ -14,6 +14,7 @@ use smb_types::{FileAttributes, FileTime};
 
 use super::{
     blocked::BlockedFile,
+    budget::Allowance,
     extents::Extent,
     format::{self, ALIGNMENT, Change, Entry, Origin, Place, Target},
     proof::{Claims, Unproven, Warrant},
@@ -181,6 +182,13 @@ impl Journal {
         let inode = metadata.key.inode;
         self.served = Some((Target { inode, path }, blocked));
         Ok(self)
+    }
+
+    /// Limits the disk space of its further changes.
+    #[must_use]
+    pub fn within(mut self, allowance: Allowance) -> Self {
+        self.state.get_mut().allowance = Some(allowance);
+        self
     }
 
     /// Keeps a new journal readable for the nodes of the last release. Call it after

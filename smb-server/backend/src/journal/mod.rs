@@ -5,6 +5,7 @@
 //! journal.
 
 mod blocked;
+mod budget;
 mod directory;
 mod extents;
 mod file;
@@ -16,6 +17,7 @@ mod simulation;
 mod state;
 
 pub use blocked::{BlockedData, BlockedFile};
+pub use budget::{Allowance, Budget};
 pub use directory::{FoundJournal, JournalName};
 pub use file::{AdmitError, Journal, Provenance};
 pub use format::{Change, Target};

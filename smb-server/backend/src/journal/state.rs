@@ -1,6 +1,7 @@
 //! The state machine of a journal: which changes it takes, and what the merge does next. No I/O.
 
 use super::{
+    budget::Allowance,
     extents::{Extent, Extents},
     format::{self, BATCH_BYTES, Change, Entry, Origin, Target},
 };
@@ -104,6 +105,12 @@ pub(super) struct State {
     stable: u64,
     /// An append has failed. A frame behind its gap would make the journal look damaged.
     has_failed: bool,
+    /// None: its disk space is not limited.
+    pub(super) allowance: Option<Allowance>,
+    /// The size of the target up to which growth is paid for.
+    paid_size: u64,
+    /// A change has not fitted the allowance.
+    is_over_budget: bool,
 }
 
 impl State {
@@ -126,6 +133,9 @@ impl State {
             begun: 0,
             stable: 0,
             has_failed: false,
+            allowance: None,
+            paid_size: 0,
+            is_over_budget: false,
         }
     }
 
@@ -180,6 +190,7 @@ impl State {
             },
             is_merging,
             is_full: self.has_failed
+                || self.is_over_budget
                 || self.end >= self.limits.journal_bytes
                 || self.index.count() >= self.limits.extents,
         }
@@ -215,7 +226,7 @@ impl State {
             ),
             Change::Grow(size) => ((self.size..=size_max).contains(&size), 0),
         };
-        if !fits || !self.takes_changes() || self.queue.len() >= BATCH_BYTES {
+        if !fits || !self.takes_changes() || self.queue.len() >= BATCH_BYTES || !self.pay(change) {
             return None;
         }
         if let Phase::Merging { credit } = &mut self.phase {
@@ -231,6 +242,20 @@ impl State {
         }
         format::push(&mut self.queue, &Entry::Change(change));
         Some(self.begun + 1)
+    }
+
+    /// Data is in the journal and in the target until the merge ends. A quota also counts holes.
+    fn pay(&mut self, change: Change<'_>) -> bool {
+        let (data, end) = match change {
+            Change::Write(offset, data) => (data.len() as u64, offset + data.len() as u64),
+            Change::Zero(_) => (0, 0),
+            Change::Grow(size) => (0, size),
+        };
+        let growth = end.saturating_sub(self.size.max(self.paid_size));
+        let bytes = (2 * data + format::ALIGNMENT as u64).saturating_add(growth);
+        self.paid_size = self.paid_size.max(end);
+        self.is_over_budget = self.allowance.as_mut().is_some_and(|it| !it.take(bytes));
+        !self.is_over_budget
     }
 
     /// Tells whether the merge must be announced before it changes the target.
@@ -336,6 +361,7 @@ impl State {
     }
 
     pub(super) fn close(&mut self) {
+        self.allowance = None;
         self.phase = Phase::Closed;
     }
 

@@ -13,7 +13,7 @@ use persistence_model::{
 };
 use smb_backend::{
     BackendFile,
-    journal::{Journal, JournalName, Warrant},
+    journal::{Allowance, Journal, JournalName, Warrant},
 };
 use tokio::{
     task::JoinHandle,
@@ -258,6 +258,7 @@ impl Holder {
                 );
                 let serve = self.change(move || Ok(journal.serving(path, blocked)));
                 let journal = serve.await?.map_err(|it| Stop::Failed(it.to_string()))?;
+                let journal = journal.within(self.allowance(available));
                 return Ok(Some(
                     match self.server.store.with_state(State::is_upgrade_finished) {
                         true => journal,
@@ -275,6 +276,17 @@ impl Holder {
         }
         // It may only look empty, in a cache.
         self.change(move || journal.discard()).await.map(|()| None)
+    }
+
+    /// The journals of all nodes leave half of the available space to other files.
+    fn allowance(&self, available: u64) -> Allowance {
+        let servers = self.server.store.with_state(|state| {
+            let all = state
+                .nodes()
+                .filter(|it| it.is_live() && !it.is_voter_only());
+            all.count().max(1)
+        });
+        Arc::clone(&self.server.journals.budget).allowance(available / 2 / servers as u64)
     }
 
     /// Waits until the real file may be opened. An early open would lock its directory, and would
