@@ -99,8 +99,20 @@ run_group() {
     fi
   done
   [ -z "$failed" ] || { echo "$check: errors in:$failed" >&2 && return 1; }
-  guest "umount /run/programs/*"
-  at 1 status --json | jq -e '[.. | objects | select(.code? == "handles_lost")] == []' >/dev/null
+  guest "umount /run/programs/* && rmdir /run/programs/*"
+  check_lost_handles "$check"
+}
+
+# Linux drops a close while it reconnects (`_cifsFileInfo_put`), and that handle times out. So only the programs that keep their
+# files open show whether the server loses one.
+check_lost_handles() {
+  local path name
+  while read -r name path; do
+    [ -f "$shares/$name/$path" ] || continue
+    printf '%-10s %s\n' "$1" "$name: a handle of $path has timed out"
+    [[ ! $name =~ ^(qcow2|calls|locks)$ ]] || return
+  done < <(sed -nE "s/.*persistent=true.* has lost (.*) on $1-(${names// /|}): .*/\2 \1/p" "$work"/?.log | tr -s '\\' / | sort -u)
+  at 1 failovers --acknowledge >/dev/null
 }
 
 # Each of two mounts has its own connection, link and node. The options are those that `share add` prints.
