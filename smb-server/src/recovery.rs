@@ -22,12 +22,6 @@ pub trait StorageRecovery: Send + Sync {
         Box::pin(async {})
     }
 
-    /// Puts a blocked file ahead of the others that wait for their recovery. It may not have any
-    /// effect, and does not wait for one.
-    fn recover_first(&self, _inode: u64) -> BoxFuture<'_, ()> {
-        Box::pin(async {})
-    }
-
     /// Where a file is now, with slashes, from the root of its file system. Blocks.
     fn path_of(&self, _inode: u64) -> Option<String> {
         None

@@ -60,8 +60,6 @@ struct Storage {
     file: Arc<dyn BackendFile>,
     is_blocked: Arc<AtomicBool>,
     has_plain_layout: Arc<AtomicBool>,
-    /// The file is recovered as soon as it is put first.
-    has_queue: Arc<AtomicBool>,
 }
 
 impl BackendFactory for Storage {
@@ -84,14 +82,6 @@ impl BackendFactory for Storage {
 impl StorageRecovery for Storage {
     fn blocked_for(&self, _: u64, _: Option<NodeId>) -> BoxFuture<'_, Option<Duration>> {
         Box::pin(async { self.is_blocked.load(SeqCst).then_some(Duration::MAX) })
-    }
-
-    fn recover_first(&self, _: u64) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            if self.has_queue.load(SeqCst) {
-                self.recover();
-            }
-        })
     }
 
     fn path_of(&self, _: u64) -> Option<String> {
@@ -150,7 +140,6 @@ impl Storage {
             file,
             is_blocked,
             has_plain_layout: Arc::new(AtomicBool::new(true)),
-            has_queue: Arc::default(),
         }
     }
 
@@ -444,15 +433,6 @@ async fn a_file_without_a_journal_is_asked_for_by_its_kernel_handle_and_not_by_i
     let (mut client, file) = reclaim(&rig, file, 8).await;
     write(&mut client, file, 0, b"new").await;
     assert_eq!(storage.contents(), b"new data");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_without_a_journal_or_a_kernel_handle_is_recovered_first() {
-    let (storage, rig, file) = blocked().await;
-    storage.has_plain_layout.store(false, SeqCst);
-    storage.has_queue.store(true, SeqCst);
-    let (mut client, file) = reclaim(&rig, file, 8).await;
-    assert_eq!(read(&mut client, file).await, b"old data");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

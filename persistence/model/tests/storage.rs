@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use persistence_model::StorageCommand::{
-    Add, EntryRemoved, EntryRestored, Evicted, MountGone, Remove,
+    Add, EntryRemoved, EntryRestored, Evicted, Monitors, MountGone, Remove, Replace,
 };
 use persistence_model::*;
 
@@ -94,6 +94,35 @@ fn a_storage_changes_only_its_keys_and_stays_while_it_has_shares() {
         Vec::from_iter(restored.storages().values().map(|it| &it.monitors)),
         ["new"]
     );
+}
+
+#[test]
+fn a_restored_cluster_takes_another_storage_and_follows_its_monitors() {
+    let mut w = World::new();
+    let used = w.state.shares().next().unwrap().settings.path.clone();
+    let other = |mount_point| ManagedStorage {
+        fsid: "g".into(),
+        ..storage(mount_point)
+    };
+    let moved = |fsid: &str| Monitors {
+        fsid: fsid.into(),
+        monitors: fsid.into(),
+    };
+    w.run(Add("a".into(), storage(&used)).into());
+    let replace = Replace("a".into(), other(&used));
+    assert_ne!(w.run(replace.clone().into()), Outcome::Done, "it is served");
+    let options = RestoreOptions::default();
+    w.state = w.state.clone().restored(LogTime(0), &options).unwrap().0;
+    assert_ne!(
+        w.run(Replace("a".into(), other("/x")).into()),
+        Outcome::Done
+    );
+    for command in [replace, moved("g"), moved("f")] {
+        assert!(upgrade::encode_at(upgrade::LAST_RELEASE, &command.clone().into()).is_err());
+        assert_eq!(w.run(command.into()), Outcome::Done);
+    }
+    let now = &w.state.storages()["a"];
+    assert_eq!((&*now.fsid, &*now.monitors), ("g", "g"));
 }
 
 #[test]

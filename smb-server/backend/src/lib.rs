@@ -62,17 +62,19 @@ pub use posix::{
     CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LargeValues, MountPoints,
     NameChange, NamePeers, Observed, Observer, OutsideChange, OutsideKind, ProgramRunner,
     RemovedShares, RootId, RootStatus, ShareWriters, Sight, SnapshotJob, SnapshotMade,
-    SnapshotProgress, SnapshotTool, change_for_check, check_large_values, ensure_marker,
-    forget_unmounted, free_released_values, has_released_values, has_retired_values, inspect_root,
-    is_out_of_space, is_same_directory, is_same_volume, look_for_check, probe_storage_at,
+    SnapshotProgress, SnapshotTool, WriteRefusal, change_for_check, check_large_values,
+    ensure_marker, forget_unmounted, free_released_values, has_released_values, has_retired_values,
+    inspect_root, is_same_directory, is_same_volume, look_for_check, probe_storage_at,
     recent_name_changes, replace_marker, reserved_name_above, run_programs_with, set_share_roots,
-    volume_of_marker, wait_for_mount_of, waits_for_program,
+    volume_of_marker, wait_for_mount_of, waits_for_program, write_refusal,
 };
 pub use posix::{
     CephDaemon, CephLayout, CephPool, CephSpace, ceph_snapshot_directory, set_managed_layout,
 };
 pub use posix::{ChangeQueue, ChangeWaiter, QueuedChange, WatchId, is_striped_writer};
-pub use posix::{DirectoryStriping, Rewrite, ShareMount, Striping, stripe_directory};
+pub use posix::{
+    DirectoryStriping, Rewrite, ShareMount, Striping, namespaces_in, stripe_directory,
+};
 pub use posix::{
     FileSystem, WaitForRecovery, expect_blocked, forget_blocked, set_former_share_roots,
 };

@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 struct Entry {
     /// Result of the last check.
     trouble: Option<ShareTrouble>,
+    is_checked: bool,
     /// A deletion could not be carried out here: another node must be assigned.
     needs_handover: bool,
     /// A request has found its descriptors dead.
@@ -52,10 +53,19 @@ impl ShareHealth {
         share: ShareId,
         trouble: Option<ShareTrouble>,
     ) -> Option<ShareTrouble> {
-        std::mem::replace(
-            &mut self.shares.lock().entry(share).or_default().trouble,
-            trouble,
-        )
+        let mut all = self.shares.lock();
+        let entry = all.entry(share).or_default();
+        entry.is_checked = true;
+        std::mem::replace(&mut entry.trouble, trouble)
+    }
+
+    /// Whether the share has had its first check.
+    #[must_use]
+    pub fn is_checked(&self, share: ShareId) -> bool {
+        self.shares
+            .lock()
+            .get(&share)
+            .is_some_and(|it| it.is_checked)
     }
 
     /// Requests another node for a deletion in a share that is not served here.

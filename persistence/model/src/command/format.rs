@@ -217,6 +217,7 @@ const fn of_storage(change: &StorageCommand) -> u16 {
         Add(..) | Remove(_) | Evicted(_) | MountGone(_) | EntryRemoved(_) | EntryRestored(_) => {
             level::OWN_RECORDS
         }
+        StorageCommand::Monitors { .. } | StorageCommand::Replace(..) => level::STORAGE_MOVES,
     }
 }
 

@@ -23,7 +23,6 @@ const RESTORED_MAX: usize = 5;
 /// A change that concerns the storage. The position is part of the format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
-#[expect(clippy::large_enum_variant, reason = "a command holds it in a box")]
 pub enum StorageCommand {
     /// Adds a storage, or replaces its keys, monitors and data pool.
     Add(String, ManagedStorage),
@@ -37,6 +36,15 @@ pub enum StorageCommand {
     EntryRemoved(String),
     /// The blocklist entry of this address was missing, and was added again.
     EntryRestored(String),
+    /// The monitors of a Ceph cluster have moved.
+    Monitors {
+        /// That cluster.
+        fsid: String,
+        /// The value of `mon_host`.
+        monitors: String,
+    },
+    /// Gives a storage whose shares are not served another file system, at the same mount point.
+    Replace(String, ManagedStorage),
 }
 
 impl From<StorageCommand> for crate::Command {
@@ -52,7 +60,23 @@ pub(crate) fn apply(
 ) -> CommandResult {
     let now = fx.now;
     match command {
-        StorageCommand::Add(name, storage) => return add(state, fx, name, storage),
+        StorageCommand::Add(name, storage) => {
+            return match state.storage_conflict(name, storage) {
+                None => Ok(set(state, fx, name, storage)),
+                Some(_) => reject(Rejection::Changed),
+            };
+        }
+        StorageCommand::Replace(name, storage) => {
+            return match state.replacement_conflict(name, storage) {
+                None => Ok(set(state, fx, name, storage)),
+                Some(_) => reject(Rejection::Changed),
+            };
+        }
+        StorageCommand::Monitors { fsid, monitors } => {
+            let mut all = state.storages().clone();
+            of_cluster(&mut all, fsid).for_each(|it| it.monitors.clone_from(monitors));
+            return Ok(store(state, fx, all));
+        }
         StorageCommand::Remove(name) => return remove(state, fx, name),
         StorageCommand::Evicted(mounts) => edit(state, |history| {
             let all = &mut history.evictions;
@@ -87,22 +111,26 @@ pub(crate) fn apply(
     Ok(Outcome::Done)
 }
 
-fn add(state: &mut State, fx: &mut Effects, name: &str, new: &ManagedStorage) -> CommandResult {
-    if state.storage_conflict(name, new).is_some() {
-        return reject(Rejection::Changed);
-    }
+fn of_cluster<'a>(
+    all: &'a mut BTreeMap<String, ManagedStorage>,
+    fsid: &'a str,
+) -> impl Iterator<Item = &'a mut ManagedStorage> {
+    all.values_mut()
+        .filter(|it| it.fsid.eq_ignore_ascii_case(fsid))
+}
+
+fn store(state: &mut State, fx: &mut Effects, all: BTreeMap<String, ManagedStorage>) -> Outcome {
+    share_option::set_of_cluster(state, fx, &ClusterOption::Storages(all), true)
+}
+
+fn set(state: &mut State, fx: &mut Effects, name: &str, new: &ManagedStorage) -> Outcome {
     let mut all = state.storages().clone();
     all.insert(name.to_owned(), new.clone());
-    // There is one Ceph cluster, and one fence.
-    for storage in all.values_mut() {
+    // A Ceph cluster has one fence.
+    for storage in of_cluster(&mut all, &new.fsid) {
         (storage.monitors, storage.fence_key) = (new.monitors.clone(), new.fence_key.clone());
     }
-    Ok(share_option::set_of_cluster(
-        state,
-        fx,
-        &ClusterOption::Storages(all),
-        true,
-    ))
+    store(state, fx, all)
 }
 
 fn remove(state: &mut State, fx: &mut Effects, name: &str) -> CommandResult {
@@ -111,12 +139,7 @@ fn remove(state: &mut State, fx: &mut Effects, name: &str) -> CommandResult {
     if all.remove(name).is_none_or(is_used) {
         return reject(Rejection::Changed);
     }
-    Ok(share_option::set_of_cluster(
-        state,
-        fx,
-        &ClusterOption::Storages(all),
-        true,
-    ))
+    Ok(store(state, fx, all))
 }
 
 /// Changes the history, and drops its references to removed nodes and shares.
@@ -183,7 +206,7 @@ impl State {
         let all = self.storages();
         if let Some(old) = all.get(name) {
             return (!old.is_same_mount(new)).then(|| {
-                format!("storage {name} exists with another file system, path, mount point or client: remove it first, or choose another name")
+                format!("storage {name} exists with another file system, path, mount point or client: use --replace, or choose another name")
             });
         }
         let overlaps = |other: &ManagedStorage| {
@@ -207,6 +230,26 @@ impl State {
         }
         (all.len() >= STORAGES_MAX)
             .then(|| format!("a cluster has at most {STORAGES_MAX} storages"))
+    }
+
+    /// Why a storage cannot be replaced, for the operator.
+    #[must_use]
+    pub fn replacement_conflict(&self, name: &str, new: &ManagedStorage) -> Option<String> {
+        let Some(old) = self.storages().get(name) else {
+            return Some(format!("there is no storage {name} to replace"));
+        };
+        if old.mount_point != new.mount_point {
+            let point = &old.mount_point;
+            return Some(format!(
+                "the shares keep their paths: use --mount-point {point}"
+            ));
+        }
+        let mut shares = self.shares().filter(|it| old.contains(&it.settings.path));
+        let served = shares.find(|share| self.nodes().any(|node| node.serves(share.id)))?;
+        Some(format!(
+            "share {} is served from the present storage: remove the shares first",
+            served.name
+        ))
     }
 
     /// The evicted mounts, and the times of share outages.

@@ -88,7 +88,7 @@ impl fmt::Display for ShareTrouble {
             }
             Self::Failing => "the file system answers with errors",
             Self::Hung => "the file system does not answer",
-            Self::ReadOnly => "nothing can be written: the file system is mounted read-only, or the node's user may not write the directory",
+            Self::ReadOnly => "nothing can be written: the file system is read-only, or the node's user may not write the directory",
             Self::Full => "the file system is full",
             Self::Standby => "only one node serves the share, because the mounts are not known to be coherent",
         })

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::level;
+use crate::StorageCommand;
 use crate::command::Command;
 use crate::envelope::{self, DecodeError, Kind};
 
@@ -60,7 +61,10 @@ fn encode_after(consent: impl Serialize, command: &Command) -> Option<Vec<u8>> {
     Some(match command {
         Command::Keytab(node, has_one) => encode(level::CONFIGURE, (start, KEYTAB, node, has_one)),
         Command::Incident(change) => encode(level::INCIDENTS, (start, INCIDENT, change)),
-        Command::Storage(change) => encode(level::STORAGE, (start, STORAGE, change)),
+        Command::Storage(change) => match **change {
+            StorageCommand::Monitors { .. } | StorageCommand::Replace(..) => return None,
+            _ => encode(level::STORAGE, (start, STORAGE, change)),
+        },
         Command::Journal(change) => encode(level::JOURNALS, (start, JOURNAL, change)),
         _ => return None,
     })

@@ -133,3 +133,5 @@ pub(crate) const OLD_FILE_IDS: u16 = 9;
 pub(crate) const FORGOTTEN_DIRECTORIES: u16 = 9;
 /// The byte-range locks of a share can be advisory.
 pub(crate) const ADVISORY_LOCKS: u16 = 9;
+/// Managed storage follows its monitors, and can be replaced.
+pub(crate) const STORAGE_MOVES: u16 = 9;

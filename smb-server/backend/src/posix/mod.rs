@@ -43,6 +43,7 @@ mod mount_rules;
 mod mounts;
 mod name_changes;
 mod names;
+mod namespaces;
 mod nfs_direct;
 mod node;
 mod node_cache;
@@ -150,7 +151,10 @@ pub use marker_owner::VolumeOwner;
 pub use mount_identity::MountIdentity;
 pub use mounts::MountPoints;
 pub use name_changes::{NameChange, NamePeers, recent_name_changes};
-pub use node_file::{JournalFlusher, is_out_of_space, probe_storage_at, wait_for_mount_of};
+pub use namespaces::namespaces_in;
+pub use node_file::{
+    JournalFlusher, WriteRefusal, probe_storage_at, wait_for_mount_of, write_refusal,
+};
 pub use observer::{Observed, Observer, OutsideChange, OutsideKind};
 pub use open_guard::OpenGuard;
 pub use own::{is_server_user, untrusted_files};

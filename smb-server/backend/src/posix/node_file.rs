@@ -171,19 +171,31 @@ pub fn wait_for_mount_of(directory: &Path, node: u64) {
 }
 
 /// Opens this node's file if it exists. Reads no marker: a dead machine may have rights on that.
-fn open_existing(directory: &Path, node: u64) -> Option<OwnedFd> {
-    let root = marker::open(directory).ok()?;
+fn open_existing(directory: &Path, node: u64) -> Result<OwnedFd, Errno> {
+    let root = marker::open(directory).or(Err(Errno::NOENT))?;
     let flags = OFlags::RDWR | OFlags::NOFOLLOW;
-    open_beneath(root.as_fd(), &name_of(node), flags, Mode::empty()).ok()
+    open_beneath(root.as_fd(), &name_of(node), flags, Mode::empty())
 }
 
-/// Tells whether the storage refuses a write to this node's own file for lack of space.
+/// Why storage that reports no problem takes no writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriteRefusal {
+    /// It is out of space.
+    Full,
+    /// It has become read-only, as CephFS does after an error of its MDS.
+    ReadOnly,
+}
+
+/// Writes to this node's own file. None: that has worked, or has failed for another reason.
 #[must_use]
-pub fn is_out_of_space(directory: &Path, node: u64) -> bool {
-    open_existing(directory, node).is_some_and(|file| {
-        let written = rustix::io::pwrite(&file, b"\n", 0).and_then(|_| fs::fsync(&file));
-        matches!(written, Err(Errno::NOSPC | Errno::DQUOT))
-    })
+pub fn write_refusal(directory: &Path, node: u64) -> Option<WriteRefusal> {
+    let written = open_existing(directory, node)
+        .and_then(|file| rustix::io::pwrite(&file, b"\n", 0).and_then(|_| fs::fsync(&file)));
+    match written {
+        Err(Errno::NOSPC | Errno::DQUOT) => Some(WriteRefusal::Full),
+        Err(Errno::ROFS) => Some(WriteRefusal::ReadOnly),
+        Ok(()) | Err(_) => None,
+    }
 }
 
 /// Makes a metadata server write its journal, by syncing a change of this node's own file.
@@ -194,7 +206,7 @@ impl JournalFlusher {
     /// None if this node has never served the share.
     #[must_use]
     pub fn open(directory: &Path, node: u64) -> Option<Self> {
-        open_existing(directory, node).map(Self)
+        open_existing(directory, node).ok().map(Self)
     }
 
     /// Returns when the journal is written; false if the mount has failed.

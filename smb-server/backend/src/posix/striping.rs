@@ -20,7 +20,7 @@ use crate::{
 };
 
 const FILE_LAYOUT: &str = "ceph.file.layout";
-const DIRECTORY_LAYOUT: &str = "ceph.dir.layout";
+pub(super) const DIRECTORY_LAYOUT: &str = "ceph.dir.layout";
 /// A writer may extend a file to twice its size, but by no more than this many objects
 /// (`mds_client_writeable_range_max_inc_objs`). The MDS probes that range, too.
 const SPARE_OBJECTS_MAX: u64 = 1024;
@@ -150,7 +150,7 @@ impl CephLayout {
         Self::parse(&text(fd, FILE_LAYOUT)?, file.key().inode)
     }
 
-    fn parse(layout: &str, inode: u64) -> Option<Self> {
+    pub(super) fn parse(layout: &str, inode: u64) -> Option<Self> {
         let (_, place) = layout.split_once(" pool=")?;
         let (pool, namespace) = place.split_once(" pool_namespace=").unwrap_or((place, ""));
         Some(Self {
@@ -250,13 +250,17 @@ pub fn stripe_directory(path: &Path) -> Result<DirectoryStriping> {
     Ok(DirectoryStriping::Set)
 }
 
-/// Only a new file shows a layout that is inherited from above the mount.
 fn of_new_file(directory: &OwnedFd) -> Result<Striping, Errno> {
+    Striping::parse(&layout_of_new_file(directory)?).ok_or(Errno::OPNOTSUPP)
+}
+
+/// Only a new file shows a layout that is inherited from above the mount.
+pub(super) fn layout_of_new_file(directory: &OwnedFd) -> Result<String, Errno> {
     let name = OwnFile::Temporary.named(format_args!("layout.{}", random_name()));
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
-    let striping = Striping::of(tree::open(directory, &name, flags)?);
+    let layout = text(tree::open(directory, &name, flags)?, FILE_LAYOUT);
     fs::unlinkat(directory, &name, AtFlags::empty())?;
-    striping.ok_or(Errno::OPNOTSUPP)
+    layout.ok_or(Errno::OPNOTSUPP)
 }
 
 #[cfg(test)]

@@ -82,6 +82,7 @@ codes! {
     NodeCrashed "node_crashed" Warning "A node has crashed or was declared dead, and no operator has acknowledged that.";
     NodeQuarantined "node_quarantined" Warning "A node takes no clients for a while, because it keeps failing.";
     FenceNotWorking "fence_not_working" Warning "A node's periodic test of the fence fails.";
+    StorageOutdated "storage_outdated" Warning "A CephFS mount has an old key or old options.";
     FenceMissing "fence_missing" Warning "No fence protects a continuously available share on shared storage.";
     NodeStatusUnknown "node_status_unknown" Warning "A node is reachable, but does not report its status, so its findings are missing.";
     NodeDrained "node_drained" Warning "A node is drained.";

@@ -42,7 +42,7 @@ use crate::{
         SnapshotSchedule, SnapshotView,
     },
     status::Status,
-    storage::{StorageAdd, StorageView},
+    storage::{StorageAdd, StorageMonitors, StorageView},
     support::{NodeFiles, TraceLine, TraceRequest},
     tokens::{AdminTokenView, CallerView, CreateAdminToken, CreatedAdminToken, PasswordLogon},
     top::{OfTop, TopView},
@@ -107,6 +107,7 @@ routes! {
     GetSharesAcl: Viewer get "/api/v1/shares/acl" "The permissions of a share" [query Named] => (Json Vec<EntryView>);
     GetCertificates: Viewer get "/api/v1/certificates" "Certificates of all nodes" => (Json Vec<CertificateView>);
     GetStorage: Viewer get "/api/v1/storage" "The managed storage, and its state at each node" => (Json Vec<StorageView>);
+    GetStorageNamespaces: Operator get "/api/v1/storage/namespaces" "The RADOS namespaces that a storage uses" [query Named] => (Json Vec<String>);
     GetQuic: Viewer get "/api/v1/quic" "The certificate of SMB over QUIC" => (Json Option<QuicView>);
     GetWitness: Viewer get "/api/v1/witness" "Witness registrations" => (Json Found);
     GetAuthorities: Viewer get "/api/v1/authorities" "The authorities of the cluster's certificates" => (Json Authorities);
@@ -187,6 +188,7 @@ routes! {
     PostNodesAddress: Decision post "/api/v1/nodes/address" "Says where other nodes reach one" [body Moved] => (Json Done);
     PostNodesAddresses: Decision post "/api/v1/nodes/addresses" "Changes where clients reach a node" [body AddressesChange] => (Json Addresses);
     PostStorage: Decision post "/api/v1/storage" "Adds a CephFS that the nodes mount, or replaces its keys" [body StorageAdd] => (Json Done);
+    PostStorageMonitors: Decision post "/api/v1/storage/monitors" "Gives Ceph's monitors new addresses" [body StorageMonitors] => (Json Done);
     PostStorageRemove: Decision post "/api/v1/storage/remove" "Unmounts a storage that has no share" [body Named] => (Json Done);
     PostQuic: Decision post "/api/v1/quic" "Turns SMB over QUIC on, or renews its certificate" [body QuicSet] => (Json QuicView);
     PostQuicOff: Decision post "/api/v1/quic/off" "Turns SMB over QUIC off, and deletes its key" => (Json Done);

@@ -41,6 +41,9 @@ pub struct Status {
     pub cluster: String,
     /// It may answer clients.
     pub serving: bool,
+    /// The shares that it must serve before another node is stopped, and does not serve yet.
+    #[serde(default)]
+    pub awaited_shares: Vec<String>,
     /// Its incarnation.
     pub incarnation: Option<u64>,
     /// The Raft leader; none when no majority has confirmed it just now.

@@ -5,6 +5,12 @@ use std::{collections::BTreeMap, path::Path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// What the fence's key may do at the monitors: read, and blocklist one mount at a time. A nonce of
+/// 0 would stand for a whole machine, and a short one for a network.
+pub const FENCE_MON_CAPS: &str = r#"allow r, allow command "osd blocklist" with addr regex "^([0-9.]+|[[][0-9a-f:.]+[]]):0/[1-9][0-9]{3,}$""#;
+/// It may give commands to the metadata servers, and may mount no file system.
+pub const FENCE_MDS_CAPS: &str = "allow * fsname=none";
+
 /// A CephFS client.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -52,6 +58,41 @@ pub fn is_plain_name(name: &str) -> bool {
         && name
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+/// Tells whether a text is safe as the value of `mon_host` in Ceph's configuration.
+#[must_use]
+pub fn is_monitor_list(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "[]:.,/-_ ".contains(c);
+    (1..=2048).contains(&text.len()) && text.chars().all(is_allowed)
+}
+
+/// A value in a configuration or keyring that Ceph has printed.
+#[must_use]
+pub fn value_in(text: &str, section: &str, key: &str) -> Option<String> {
+    let lines = text
+        .lines()
+        .map(str::trim)
+        .skip_while(|line| *line != format!("[{section}]"))
+        .skip(1);
+    let mut pairs = lines
+        .take_while(|line| !line.starts_with('['))
+        .filter_map(|line| line.split_once('='));
+    Some(
+        pairs
+            .find(|(name, _)| name.trim() == key)?
+            .1
+            .trim()
+            .to_owned(),
+    )
+}
+
+/// Names the likely cause if Ceph's programs fail with this secret. Its first two bytes are its type.
+#[must_use]
+pub fn key_type_problem(secret: &str) -> Option<&'static str> {
+    secret.starts_with("Ag").then_some(
+        "the key has the type aes256k, which older versions of Ceph cannot read, such as those of Debian 12 and 13: install the packages of the Ceph cluster's version, or use keys of the type aes",
+    )
 }
 
 /// Why a [`StorageMount`] is refused.
@@ -144,6 +185,19 @@ pub struct StorageAdd {
     pub mount_key: StorageKey,
     /// The key of the fence.
     pub fence_key: StorageKey,
+    /// Gives a storage whose shares are not served another file system, as after a restore.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
+}
+
+/// New addresses of the monitors of a storage's Ceph cluster.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StorageMonitors {
+    /// The name of the storage.
+    pub name: String,
+    /// The value of `mon_host`.
+    pub monitors: String,
 }
 
 /// A storage, without its keys.
@@ -157,6 +211,9 @@ pub struct StorageView {
     pub fsid: String,
     /// The Ceph user of the mounts.
     pub user: String,
+    /// The Ceph user of the fence.
+    #[serde(default)]
+    pub fence_user: String,
     /// Its state at each file server, by the node's name.
     pub nodes: BTreeMap<String, MountState>,
 }
@@ -175,6 +232,8 @@ pub enum MountState {
     Failed(String),
     /// The node does not report.
     Unknown(String),
+    /// The mount has an old key or old options, and the node will replace it.
+    Outdated(String),
 }
 
 impl std::fmt::Display for MountState {
@@ -185,6 +244,7 @@ impl std::fmt::Display for MountState {
             Self::Mounting => write!(f, "mounting"),
             Self::Failed(reason) => write!(f, "failed: {reason}"),
             Self::Unknown(reason) => write!(f, "unknown: {reason}"),
+            Self::Outdated(reason) => write!(f, "outdated: {reason}"),
         }
     }
 }
@@ -195,6 +255,8 @@ impl std::fmt::Display for MountState {
 pub struct StorageFacts {
     /// Why it could not mount CephFS, by mount point.
     pub mount_failures: BTreeMap<String, String>,
+    /// Why a mount must be replaced, and what that waits for, by mount point.
+    pub outdated_mounts: BTreeMap<String, String>,
     /// The file of the oldest request that hangs, by share.
     pub stalled_files: BTreeMap<String, String>,
     /// Up to 10 files that are near the `max_file_size` of CephFS, or have reached it lately.
@@ -270,6 +332,15 @@ mod tests {
                 (Ok(()), mounted, directory)
             );
         }
+    }
+
+    #[test]
+    fn a_key_is_read_only_from_its_own_section() {
+        let keyring = "[client.a]\r\n\tcaps mon = \"allow r\"\r\n[client.b]\r\n\tkey = QQ==\r\n";
+        assert_eq!(
+            ["client.a", "client.b"].map(|user| value_in(keyring, user, "key")),
+            [None, Some("QQ==".to_owned())]
+        );
     }
 
     #[test]

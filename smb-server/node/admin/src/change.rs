@@ -1,7 +1,7 @@
 //! What operators can change. Every change is a command in the log; it holds on every node when the
 //! answer comes.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use admin_api::{
     answer::{Done, Named},
@@ -17,7 +17,7 @@ use axum::{
     extract::{Query, State},
     http::StatusCode,
 };
-use persistence_model::{Command, NodeId, OpenId, Outcome};
+use persistence_model::{Command, NodeId, Open, OpenId, Outcome};
 use smb_auth::NtHash;
 use smb_types::Sid;
 use tokio::time::Instant;
@@ -28,6 +28,9 @@ use super::{Admin, Problem, groups::unix_user, problem::Answer};
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// How long a drain waits for the other nodes to be able to take over.
 const OTHERS_WAIT: Duration = Duration::from_secs(5);
+/// How long a drain waits for the reclaim of a persistent handle. Linux never reclaims one that a
+/// program has closed meanwhile, and the node's stop does not affect it.
+const RECLAIM_WAIT: Duration = Duration::from_secs(5);
 /// Handles that are looked at while nothing is applied.
 const OPENS_AT_ONCE: usize = 1000;
 /// Longest validity of a join token, s.
@@ -184,14 +187,15 @@ pub(super) async fn node_drain(
 /// The handles of a node whose clients were asked to move.
 struct Leaving {
     node: NodeId,
-    opens: BTreeSet<OpenId>,
+    /// Each with the time since which it has been disconnected.
+    opens: BTreeMap<OpenId, Option<Instant>>,
 }
 
 impl Leaving {
     fn new(node: NodeId) -> Self {
         Self {
             node,
-            opens: BTreeSet::new(),
+            opens: BTreeMap::new(),
         }
     }
 
@@ -208,23 +212,28 @@ impl Leaving {
         for session in sessions {
             admin.store.with_state(|state| {
                 self.opens
-                    .extend(state.opens_of_session(session).map(|open| open.id))
+                    .extend(state.opens_of_session(session).map(|open| (open.id, None)))
             });
         }
-        let all: Vec<OpenId> = self.opens.iter().copied().collect();
+        let all: Vec<OpenId> = self.opens.keys().copied().collect();
         for some in all.chunks(OPENS_AT_ONCE) {
             admin.store.with_state(|state| {
-                let stays = |id: &OpenId| {
-                    state
-                        .open(*id)
-                        .is_some_and(|open| open.owner.is_none_or(|owner| owner.node == self.node))
-                };
-                some.iter()
-                    .filter(|id| !stays(id))
-                    .for_each(|id| _ = self.opens.remove(id));
+                for id in some {
+                    if !state.open(*id).is_some_and(|open| self.stays(open)) {
+                        self.opens.remove(id);
+                    }
+                }
             });
         }
         self.opens.len()
+    }
+
+    fn stays(&mut self, open: &Open) -> bool {
+        if let Some(owner) = open.owner {
+            return owner.node == self.node;
+        }
+        let since = self.opens.entry(open.id).or_default();
+        !open.is_persistent() || since.get_or_insert_with(Instant::now).elapsed() < RECLAIM_WAIT
     }
 }
 
@@ -236,11 +245,27 @@ pub(super) async fn node_promote(
     Ok(Json(Done { done: true }))
 }
 
+/// Evicts the managed mounts of a node that is down, before the cluster forgets them. A node that
+/// runs unmounts them when it is removed.
+async fn evict_before_removal(admin: &Admin, node: NodeId, is_forced: bool) -> Result<(), Problem> {
+    let Err(error) = admin.ceph.evict_managed_mounts(node).await else {
+        return Ok(());
+    };
+    let message = format!("the CephFS mounts of node {node} were not evicted: {error}");
+    if is_forced {
+        tracing::warn!("{message}");
+        return Ok(());
+    }
+    let message = format!("{message}; repeat this when Ceph answers, or use --force");
+    Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, message))
+}
+
 pub(super) async fn node_replace(
     State(admin): State<Arc<Admin>>,
     Json(body): Json<Replace>,
 ) -> Answer<Token> {
     check_seconds(body.seconds)?;
+    evict_before_removal(&admin, NodeId(body.id), body.force).await?;
     let token = admin
         .store
         .replace(
@@ -269,6 +294,7 @@ pub(super) async fn node_remove(
     State(admin): State<Arc<Admin>>,
     Json(body): Json<Remove>,
 ) -> Answer<Done> {
+    evict_before_removal(&admin, NodeId(body.id), body.force).await?;
     admin.store.remove(NodeId(body.id), body.force).await?;
     Ok(Json(Done { done: true }))
 }

@@ -1,13 +1,20 @@
 //! Adds, lists and removes managed storage.
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use admin_api::{
     answer::{Done, Named},
-    storage::{MountClient, MountState, StorageAdd, StorageKey, StorageView, is_plain_name},
+    storage::{
+        MountClient, MountState, StorageAdd, StorageKey, StorageMonitors, StorageView,
+        is_monitor_list, is_plain_name,
+    },
 };
-use axum::{Json, extract::State, http::StatusCode};
-use holdfast_base::peers;
+use axum::{
+    Json,
+    extract::{Query, State},
+    http::StatusCode,
+};
+use holdfast_base::{may_hang, peers};
 use holdfast_ceph::managed::{MountStates, mount_of};
 use persistence_model::{
     CephKey, ManagedStorage, Node, ShareTrouble, State as Records, StorageCommand,
@@ -18,6 +25,9 @@ use super::{
     change::carry_out,
     problem::{Answer, bad},
 };
+
+/// Longest search for the namespaces of a storage.
+const SEARCH_MAX: Duration = Duration::from_secs(20);
 
 pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Vec<StorageView>> {
     let records = admin
@@ -54,6 +64,7 @@ pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Vec<StorageVie
             mount: mount_of(storage),
             fsid: storage.fsid.clone(),
             user: storage.mount_key.user.clone(),
+            fence_user: storage.fence_key.user.clone(),
             nodes: servers()
                 .map(|node| (node.name.clone(), state(name, storage, node)))
                 .collect(),
@@ -73,20 +84,86 @@ pub(super) async fn add(
     State(admin): State<Arc<Admin>>,
     Json(new): Json<StorageAdd>,
 ) -> Answer<Done> {
-    if admin.config.voter_only {
-        return Err(bad(
-            "this node is voter-only and mounts nothing: use a node that serves clients",
-        ));
-    }
+    check_is_file_server(&admin)?;
+    let replaces = new.replace;
     let (name, storage) = record_of(new)?;
-    if let Some(conflict) = admin
-        .store
-        .with_state(|it| it.storage_conflict(&name, &storage))
-    {
+    let conflict = admin.store.with_state(|records| match replaces {
+        true => records.replacement_conflict(&name, &storage),
+        false => records.storage_conflict(&name, &storage),
+    });
+    if let Some(conflict) = conflict {
         return Err(Problem::new(StatusCode::CONFLICT, conflict));
     }
     admin.ceph.check_storage(&storage).await.map_err(bad)?;
-    carry_out(&admin, StorageCommand::Add(name, storage).into()).await
+    let command = match replaces {
+        true => StorageCommand::Replace(name, storage),
+        false => StorageCommand::Add(name, storage),
+    };
+    carry_out(&admin, command.into()).await
+}
+
+fn check_is_file_server(admin: &Admin) -> Result<(), Problem> {
+    let message = "this node is voter-only and mounts nothing: use a node that serves clients";
+    (!admin.config.voter_only)
+        .then_some(())
+        .ok_or_else(|| bad(message))
+}
+
+fn no_storage(name: &str) -> Problem {
+    let message = format!("there is no storage {name}: see `holdfast storage list`");
+    Problem::new(StatusCode::NOT_FOUND, message)
+}
+
+fn named(admin: &Admin, name: &str) -> Result<ManagedStorage, Problem> {
+    check_is_file_server(admin)?;
+    let found = admin
+        .store
+        .with_state(|it| it.storages().get(name).cloned());
+    found.ok_or_else(|| no_storage(name))
+}
+
+pub(super) async fn move_monitors(
+    State(admin): State<Arc<Admin>>,
+    Json(StorageMonitors { name, monitors }): Json<StorageMonitors>,
+) -> Answer<Done> {
+    let storage = ManagedStorage {
+        monitors: checked_monitors(monitors)?,
+        ..named(&admin, &name)?
+    };
+    admin.ceph.check_storage(&storage).await.map_err(bad)?;
+    let ManagedStorage { fsid, monitors, .. } = storage;
+    carry_out(&admin, StorageCommand::Monitors { fsid, monitors }.into()).await
+}
+
+fn checked_monitors(text: String) -> Result<String, Problem> {
+    let message = "mon_host is not valid: copy it from Ceph's configuration";
+    is_monitor_list(&text)
+        .then_some(text)
+        .ok_or_else(|| bad(message))
+}
+
+pub(super) async fn namespaces(
+    State(admin): State<Arc<Admin>>,
+    Query(Named { name }): Query<Named>,
+) -> Answer<Vec<String>> {
+    let root = PathBuf::from(mount_of(&named(&admin, &name)?).directory());
+    let shares: Vec<PathBuf> = admin.store.with_state(|records| {
+        let paths = records.shares().map(|it| PathBuf::from(&it.settings.path));
+        paths.filter(|path| path.starts_with(&root)).collect()
+    });
+    let unknown = |cause: &dyn std::fmt::Display| {
+        let message = format!(
+            "the RADOS namespaces of storage {name} are unknown: {cause}; use a node that has mounted it"
+        );
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    };
+    let search = may_hang::within(SEARCH_MAX, move || {
+        smb_backend::namespaces_in(&root, &shares)
+    });
+    let found = search.await.map_err(|error| unknown(&error))?;
+    Ok(Json(Vec::from_iter(
+        found.map_err(|error| unknown(&error))?,
+    )))
 }
 
 pub(super) async fn remove(
@@ -103,10 +180,7 @@ pub(super) async fn remove(
         )
     });
     match user {
-        None => Err(Problem::new(
-            StatusCode::NOT_FOUND,
-            format!("there is no storage {name}: see `holdfast storage list`"),
-        )),
+        None => Err(no_storage(&name)),
         Some(Some(share)) => Err(Problem::new(
             StatusCode::CONFLICT,
             format!("share {share} is on storage {name}: remove its shares first"),
@@ -142,7 +216,7 @@ fn record_of(new: StorageAdd) -> Result<(String, ManagedStorage), Problem> {
         data_pool: new.mount.data_pool,
         uses_kernel: new.mount.client == MountClient::Kernel,
         fsid: checked("fsid", new.fsid, "-")?,
-        monitors: checked("mon_host", new.monitors, "[]:.,/-_ ")?,
+        monitors: checked_monitors(new.monitors)?,
         mount_key: key(new.mount_key)?,
         fence_key: key(new.fence_key)?,
     };

@@ -13,7 +13,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use persistence::{Quorum, Reach, StoreStatus};
-use persistence_model::{Node, NodeId, NodeState, State as Records};
+use persistence_model::{Node, NodeId, NodeState, Share, ShareTrouble, State as Records};
 use smb_server::principal::name_of;
 
 use super::{Admin, caller::Requester};
@@ -46,6 +46,33 @@ fn brief_status(admin: &Admin, quorum: &Quorum) -> BriefStatus {
             quorum.reached()
         },
         problem: quorum.summary(),
+    })
+}
+
+/// A share that needs no failover may exist at one node only, and a share that no node serves is
+/// not this node's fault. But a file server must serve something.
+fn awaited_shares(admin: &Admin) -> Vec<String> {
+    let server = admin.current.read().clone();
+    let is_ready = |share: &Share| {
+        let health = server.as_ref().map(|it| &it.share_health);
+        let health = health.filter(|it| it.is_checked(share.id))?;
+        Some(health.is_served(share.id) || health.trouble(share.id) == Some(ShareTrouble::Standby))
+    };
+    admin.store.with_state(|state| {
+        let serves_none = state.shares().all(|share| is_ready(share) != Some(true));
+        let fails_over = |share: &Share| {
+            (share.settings.ca || state.storage_at(&share.settings.path).is_some())
+                && state.nodes().any(|node| node.serves(share.id))
+        };
+        let is_awaited = |share: &&Share| {
+            !admin.config.voter_only
+                && is_ready(share).is_none_or(|is| !is && (serves_none || fails_over(share)))
+        };
+        state
+            .shares()
+            .filter(is_awaited)
+            .map(|it| it.name.clone())
+            .collect()
     })
 }
 
@@ -93,7 +120,9 @@ async fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
         .as_ref()
         .map_or(0, |server| server.connections().len());
     let registrations = admin.witness.registration_count();
+    let awaited_shares = awaited_shares(admin);
     admin.store.with_state(|state| Status {
+        awaited_shares,
         node: admin.store.node().0,
         net_name: state
             .cluster()

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use admin_api::storage::{FENCE_MDS_CAPS, FENCE_MON_CAPS};
 use holdfast_base::programs;
 use parking_lot::Mutex;
 
@@ -102,6 +103,6 @@ pub fn key_remedy() -> String {
         return "install ceph-common on every node, and repair the keys with `holdfast storage renew NAME`".to_owned();
     }
     format!(
-        "install ceph-common, run `ceph auth get-or-create client.{USER} mon 'allow r, allow command \"osd blocklist\"' mds 'allow *' -o {KEYRING}` with an admin key, and copy that file to every node"
+        "install ceph-common, run `ceph auth get-or-create client.{USER} mon '{FENCE_MON_CAPS}' mds '{FENCE_MDS_CAPS}' -o {KEYRING}` with an admin key, and copy that file to every node"
     )
 }

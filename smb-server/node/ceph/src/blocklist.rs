@@ -3,7 +3,7 @@
 //!
 //! Needs the monitors only. Knows nothing of nodes.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
 use serde::{Deserialize, de::Error as _};
@@ -31,6 +31,24 @@ struct Entry {
     until: String,
 }
 
+/// The whole output: a list up to Ceph 20, and an object with the ranges beside it later.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+enum Listed {
+    Entries(Vec<Entry>),
+    Object(BTreeMap<String, serde_json::Value>),
+}
+
+async fn entries(monitors: &impl AskMonitors) -> Result<Vec<Entry>, CephError> {
+    match monitors.read(MonitorCommand::BlocklistList).await? {
+        Listed::Entries(all) => Ok(all),
+        Listed::Object(mut parts) => {
+            serde_json::from_value(parts.remove("blocklist").unwrap_or_default())
+                .map_err(unreadable)
+        }
+    }
+}
+
 impl Entry {
     /// An error: the date is unreadable, so the entry is no fence, and must not be lifted either.
     fn lasts(&self) -> Result<bool, CephError> {
@@ -55,7 +73,7 @@ fn unreadable(source: serde_json::Error) -> CephError {
 }
 
 async fn entry_of(monitors: &impl AskMonitors, address: &str) -> Result<Option<Entry>, CephError> {
-    let mut all: Vec<Entry> = monitors.read(MonitorCommand::BlocklistList).await?;
+    let mut all = entries(monitors).await?;
     if let Some(at) = all.iter().position(|it| plain(&it.addr) == plain(address)) {
         return Ok(Some(all.swap_remove(at)));
     }
@@ -67,10 +85,8 @@ async fn entry_of(monitors: &impl AskMonitors, address: &str) -> Result<Option<E
 }
 
 /// The addresses of all entries, each with whether it is known to last as a fence must.
-pub(super) async fn list(
-    monitors: &impl AskMonitors,
-) -> Result<std::collections::BTreeMap<String, bool>, CephError> {
-    let all: Vec<Entry> = monitors.read(MonitorCommand::BlocklistList).await?;
+pub(super) async fn list(monitors: &impl AskMonitors) -> Result<BTreeMap<String, bool>, CephError> {
+    let all = entries(monitors).await?;
     Ok(all
         .iter()
         .map(|entry| {
@@ -136,8 +152,6 @@ async fn add(monitors: &impl AskMonitors, address: &str) -> Result<(), CephError
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use parking_lot::Mutex;
 
     use super::*;

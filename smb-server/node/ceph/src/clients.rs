@@ -2,6 +2,8 @@
 //!
 //! An eviction is an entry in the blocklist. Knows nothing of nodes.
 
+use std::hash::{BuildHasher as _, RandomState};
+
 use persistence_model::{CephSession, MountAddress};
 use serde::{Deserialize, Serialize};
 
@@ -10,9 +12,8 @@ use super::{
     monitors::{AskMonitors, MonitorCommand, Monitors},
 };
 
-/// No client has this address (RFC 5737): removing it from the blocklist tries the permission and
-/// changes nothing.
-const NO_CLIENT: &str = "192.0.2.255:0/1";
+/// No client has this address (RFC 5737).
+const NO_CLIENT: &str = "192.0.2.255:0";
 
 /// A session to evict; also an element of `HOLDFAST_CEPH_SESSIONS`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,13 +99,17 @@ pub(super) async fn check(monitors: &Monitors, mounts: &[(String, u64)]) -> Resu
     }
 }
 
-/// Checks that the monitors of these clusters let the key change the blocklist. Changes nothing.
+/// Takes every step of an eviction, with an address that no client has, and removes that entry.
 pub(super) async fn check_permission(monitors: &Monitors, fsids: &[&str]) -> Result<(), CephError> {
     check_cluster(monitors, fsids).await?;
-    monitors
-        .ask(MonitorCommand::BlocklistRemove { address: NO_CLIENT })
-        .await
-        .map(drop)
+    // Other nodes test at the same time.
+    let nonce = RandomState::new().hash_one(()) >> 33 | 1 << 31;
+    let address = format!("{NO_CLIENT}/{nonce}");
+    let added = blocklist::add_all(monitors, std::slice::from_ref(&address)).await;
+    let removed = monitors
+        .ask(MonitorCommand::BlocklistRemove { address: &address })
+        .await;
+    added.and(removed).map(drop)
 }
 
 #[cfg(test)]

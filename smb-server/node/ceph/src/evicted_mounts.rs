@@ -49,7 +49,7 @@ impl Ceph {
         .await
     }
 
-    async fn record(&self, command: StorageCommand) -> Result<(), EvictionError> {
+    pub(super) async fn record(&self, command: StorageCommand) -> Result<(), EvictionError> {
         let command = Command::from(command);
         match self.store.propose_within(command, RECORD_MAX).await {
             Ok(Outcome::Done) => Ok(()),

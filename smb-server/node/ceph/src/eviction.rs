@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Ceph, CephError, EvictionError,
     clients::{self, Mount},
-    mds_journal,
+    dead_servers, mds_journal,
     monitors::{AskMonitors as _, MonitorCommand, Monitors, within},
 };
 
@@ -69,6 +69,16 @@ impl Ceph {
                 }
             }
         }
+    }
+
+    /// Evicts the mounts of managed storage that a node had, if it is down.
+    pub async fn evict_managed_mounts(&self, node: NodeId) -> Result<(), EvictionError> {
+        let mut mounts = self.mounts_of(node);
+        self.store.with_state(|state| {
+            let is_down = state.node(node).is_some_and(|it| !it.is_live());
+            mounts.retain(|it| is_down && state.storage_at(&it.session.mount_point).is_some());
+        });
+        self.evict_by_any_node(node, &mounts).await
     }
 
     /// Asks all other live nodes at once, because one of them may be dead too.
@@ -158,6 +168,9 @@ impl Ceph {
             ?addresses,
             "CephFS sessions evicted and blocklisted"
         );
+        if node != self.store.node() {
+            dead_servers::fail_beside(&self.monitors, &addresses);
+        }
         for mount in mounts {
             mds_journal::flush_after_end_of(&self.store, node, &mount.session);
         }

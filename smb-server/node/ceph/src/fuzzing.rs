@@ -95,7 +95,10 @@ pub fn replies(data: &[u8]) {
         let mut all = json.as_array().expect("file systems").iter();
         assert!(all.any(|it| it["name"] == "vms"));
     }
-    drop(ceph_output::value_in(&text, "global", "fsid"));
+    drop(admin_api::storage::value_in(&text, "global", "fsid"));
+    drop((ceph_output::users_in(&text), ceph_output::options_in(&text)));
+    drop(ceph_output::capabilities_in(&text, "osd"));
+    drop(ceph_output::users_of_sessions(&text));
     inode(data);
 }
 
@@ -111,7 +114,13 @@ fn is_readable(address: &str) -> bool {
 }
 
 async fn blocklist(monitors: &Answering<'_>, json: &Value) {
-    let entries = || json.as_array().expect("a list").iter();
+    let entries = || {
+        json.get("blocklist")
+            .unwrap_or(json)
+            .as_array()
+            .expect("a list")
+            .iter()
+    };
     let address = |entry: &Value| entry["addr"].as_str().expect("an address").to_owned();
     let year = || {
         let own = entries().find(|entry| plain(&address(entry)) == ADDRESS)?;
@@ -240,6 +249,11 @@ mod tests {
                 .await
                 .unwrap()
         );
+        let object = answering(
+            MonitorCommand::BlocklistList,
+            include_str!("../fuzz/corpus/replies/blocklist-object"),
+        );
+        assert!(blocklist::contains(&object, ADDRESS).await.unwrap());
         let osds = answering(
             MonitorCommand::OsdDump,
             include_str!("../fuzz/corpus/replies/osd-dump"),

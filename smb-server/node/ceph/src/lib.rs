@@ -13,6 +13,8 @@ mod address;
 mod blocklist;
 mod clients;
 mod dead_mounts;
+mod dead_servers;
+mod earlier_boot;
 mod error;
 mod evicted_mounts;
 pub mod eviction;

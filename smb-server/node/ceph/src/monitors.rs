@@ -38,6 +38,8 @@ pub(super) enum MonitorCommand<'a> {
     OsdDump,
     PoolUsage,
     ProposeInterval,
+    MinimalConf,
+    MdsFail(u64),
     BlocklistList,
     BlocklistAdd { address: &'a str, seconds: u32 },
     BlocklistRemove { address: &'a str },
@@ -57,6 +59,8 @@ impl MonitorCommand<'_> {
                 let key = json!("paxos_propose_interval");
                 ("config get", vec![("who", json!("mon")), ("key", key)])
             }
+            Self::MinimalConf => ("config generate-minimal-conf", Vec::new()),
+            Self::MdsFail(gid) => ("mds fail", vec![("role_or_gid", json!(gid.to_string()))]),
             Self::BlocklistList => ("osd blocklist ls", Vec::new()),
             Self::BlocklistAdd { address, seconds } => {
                 let mut arguments = change("add", address);
@@ -171,6 +175,11 @@ impl Monitors {
         }
     }
 
+    /// Closes the connection, which may have logged on with an earlier secret of its user.
+    pub(super) fn disconnect(&self) {
+        self.idle.lock().take();
+    }
+
     fn access(&self) -> Access {
         self.access.clone().unwrap_or_else(Access::of_fence)
     }
@@ -180,10 +189,10 @@ impl Monitors {
         &self,
         command: MonitorCommand<'_>,
     ) -> std::io::Result<Result<String, RemoteError>> {
-        let idle = self.idle.lock().take();
-        let mut connection = match idle {
+        let (idle, access) = (self.idle.lock().take(), self.access());
+        let mut connection = match idle.filter(|it| it.access == access) {
             Some(connection) => connection,
-            None => Connection::open(self.access()).await?,
+            None => Connection::open(access).await?,
         };
         let line = command.json() + "\n";
         connection.input.write_all(line.as_bytes()).await?;
@@ -198,6 +207,7 @@ impl Monitors {
 #[derive(Debug)]
 struct Connection {
     _child: Child,
+    access: Access,
     input: pipe::Sender,
     output: Lines<BufReader<pipe::Receiver>>,
 }
@@ -208,13 +218,14 @@ impl Connection {
         let child = Child::start(
             Command::new(OWN_PROGRAM)
                 .arg(librados::COMMAND)
-                .envs(access.variables()),
+                .envs(access.clone().variables()),
             streams,
             Lifetime::WithCaller,
         )
         .await?;
         let mut connection = Self {
             _child: child,
+            access,
             input,
             output: BufReader::new(output).lines(),
         };

@@ -146,7 +146,13 @@ impl Mounts {
                 );
             }
         }
-        if self.storages.replace(storages).is_some() {
+        let fence_key =
+            |all: &BTreeMap<_, ManagedStorage>| Some(all.values().next()?.fence_key.clone());
+        let new_key = fence_key(&storages);
+        if let Some(old) = self.storages.replace(storages) {
+            if fence_key(&old) != new_key {
+                ceph.monitors.disconnect();
+            }
             ceph.access_changed.notify_one();
         }
     }
@@ -188,6 +194,7 @@ impl Mounts {
 
     /// Makes one attempt for each mount that needs it. Tells whether any mount point is watched.
     pub(super) async fn reconcile(&mut self, ceph: &Ceph) -> bool {
+        let _turn = ceph.mounting.lock().await;
         self.follow_storages(ceph).await;
         self.failed_at_boot
             .retain(|point| CephClient::mounted_on(point).is_none());

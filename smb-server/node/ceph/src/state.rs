@@ -12,7 +12,7 @@ use persistence::Store;
 use persistence_model::{FenceSettings, NodeId, NodeStorage};
 use tokio::sync::Notify;
 
-use super::monitors::Monitors;
+use super::{managed::replacement::Replacement, monitors::Monitors};
 
 /// One node's use of Ceph. It lives as long as the process.
 pub struct Ceph {
@@ -28,6 +28,9 @@ pub struct Ceph {
     pub(super) mount_failures: Mutex<BTreeMap<String, String>>,
     /// The client id that each mount point has reported last.
     pub(super) mounted_clients: Mutex<BTreeMap<String, u64>>,
+    /// Held while mounts are examined, made or ended.
+    pub(super) mounting: tokio::sync::Mutex<()>,
+    pub(super) replacement: Mutex<Replacement>,
     /// The keys have changed, or the monitors have refused a command.
     pub(super) access_changed: Notify,
 }
@@ -44,6 +47,8 @@ impl Ceph {
             root_sessions: Mutex::default(),
             mount_failures: Mutex::default(),
             mounted_clients: Mutex::default(),
+            mounting: tokio::sync::Mutex::default(),
+            replacement: Mutex::default(),
             access_changed: Notify::new(),
         })
     }

@@ -10,7 +10,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Ceph, CephError, access::Access, monitors::within, pools, remount::Mounts};
+use super::{
+    Ceph, CephError, access::Access, earlier_boot, managed::replacement, monitors::within, pools,
+    remount::Mounts,
+};
 
 const PAUSE: Duration = Duration::from_secs(1);
 const SLOW_PAUSE: Duration = Duration::from_secs(10);
@@ -21,6 +24,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(3);
 /// Gives the fence its keys at once. The result runs for the life of a file server's process.
 pub fn keep_storage(ceph: Arc<Ceph>) -> impl Future<Output = ()> {
     let mut mounts = Mounts::new(&ceph);
+    let before_boot = earlier_boot::mounts(&ceph);
     let changed = Arc::new(Notify::new());
     let observed = Arc::clone(&changed);
     ceph.store.observe(move |event| {
@@ -51,9 +55,15 @@ pub fn keep_storage(ceph: Arc<Ceph>) -> impl Future<Output = ()> {
                 keep_entries(&ceph),
                 repeat(SLOW_PAUSE, || ceph.remove_entries()),
                 repeat(SLOW_PAUSE, || measure_pools(&ceph)),
+                repeat(SLOW_PAUSE, || ceph.follow_monitors()),
+                replacement::run(&ceph),
             );
         };
-        tokio::join!(keep_mounts, ask_ceph);
+        tokio::join!(
+            keep_mounts,
+            ask_ceph,
+            earlier_boot::evict(&ceph, before_boot)
+        );
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use dcerpc_rs::{Admission, EndpointMap, SecurityProvider};
+use futures::FutureExt as _;
 use holdfast_admin::{
     self as admin, Admin,
     listen::{Listeners, socket::Socket},
@@ -133,7 +134,7 @@ async fn run(
     let services = Services {
         config: Arc::clone(&config),
         fencer: Fencer::install(&store, config.fence(), Arc::clone(&ceph)),
-        ceph,
+        ceph: Arc::clone(&ceph),
         store: store.clone(),
         keytab: prepared.keytab,
         faults,
@@ -161,17 +162,21 @@ async fn run(
         orderly.cancel();
     }
     service_manager::stopping();
-    stop_services(&stop, &tasks, &store).await;
+    stop_services(&stop, &tasks, &store, &ceph).await;
     hand_over(&config.data_dir);
     why
 }
 
 /// Clients are let go first, so that they move while this node can still say where to.
-async fn stop_services(stop: &CancellationToken, tasks: &TaskTracker, store: &Store) {
+async fn stop_services(stop: &CancellationToken, tasks: &TaskTracker, store: &Store, ceph: &Ceph) {
+    let is_removed = *store.watch_leaving().borrow() || store.removed().now_or_never().is_some();
     stop.cancel();
     tasks.close();
     wait_for_connections(tasks).await;
     store.shutdown().await;
+    if is_removed {
+        ceph.forget_storages().await;
+    }
 }
 
 async fn wait_for_connections(tasks: &TaskTracker) {

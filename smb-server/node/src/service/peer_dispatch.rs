@@ -8,7 +8,12 @@ use holdfast_base::{
     peers::{PAGE_BYTES, Router},
     remote_error::RemoteError,
 };
-use holdfast_ceph::{Ceph, eviction::Evict, managed::MountStates, objects::ProbeObjects};
+use holdfast_ceph::{
+    Ceph,
+    eviction::Evict,
+    managed::{IsReplacing, MountStates},
+    objects::ProbeObjects,
+};
 use holdfast_domain::{secure_channel::SecureChannel, wire::DomainRequest};
 use holdfast_monitor::{
     audit::{AuditLog, file_search::Search, remote::ReadAudit},
@@ -81,7 +86,8 @@ fn storage(router: Router<Parts>) -> Router<Parts> {
                     .map_err(RemoteError::of),
             )
         })
-        .on(|node, MountStates| async move { Some(node.ceph.mount_states()) })
+        .on(|node, MountStates| async move { node.ceph.mount_states().await })
+        .on(|node, IsReplacing| async move { Some(node.ceph.is_replacing()) })
         .on(|node, call: ProbeObjects| async move { Some(node.ceph.reachable_objects(call).await) })
         .on(|node, CheckEviction| async move {
             Some(node.fencer.check_eviction().await.map_err(RemoteError::of))

@@ -261,8 +261,8 @@ impl ShareMonitor {
         }
     }
 
-    /// CephFS reports free space although its data pool has reached its quota: only a write shows
-    /// that. One share of each mount is tested, and every share that is known to be full.
+    /// Only a write shows that the data pool of a CephFS has reached its quota, or that its MDS is
+    /// read-only. One share of each mount is tested, and every share that is known to take no writes.
     fn is_space_test_due(&self, server: &Server, share: ShareId) -> bool {
         let own = self.store.node();
         let (is_first_of_mount, has_ceph) = self.store.with_state(|state| {
@@ -275,7 +275,12 @@ impl ShareMonitor {
                 !sessions.is_empty(),
             )
         });
-        if has_ceph && server.share_health.trouble(share) == Some(ShareTrouble::Full) {
+        if has_ceph
+            && server
+                .share_health
+                .trouble(share)
+                .is_some_and(ShareTrouble::is_served)
+        {
             return true;
         }
         let mut tested = self.space_tested.lock();

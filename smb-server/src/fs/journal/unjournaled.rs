@@ -63,18 +63,11 @@ pub(super) async fn until_recovered(
             sleep((began.elapsed() / 8).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX)).await;
         }
     };
-    let recover_first = async {
-        let waited = wait_by_kernel_handle(&server, share, record).await;
-        if waited.is_none() {
-            storage.recover_first(file.inode).await;
-        }
-        waited
-    };
     wait::pending(caller, async {
         tokio::select! {
             biased;
             () = poll => {}
-            Some(()) = recover_first => {}
+            Some(()) = wait_by_kernel_handle(&server, share, record) => {}
         }
     })
     .await

@@ -28,6 +28,9 @@ pub enum StorageCheckError {
     /// The key of the mounts does not see this file system.
     #[error("the key of the mounts has no access to the file system {0}; {REMEDY}")]
     NoFileSystem(String),
+    /// Ceph's libraries have failed, and the key has a type that they may not know.
+    #[error("the keys do not work, probably because {0}")]
+    KeyType(&'static str),
     /// The check as a whole has timed out.
     #[error("{0}; {REMEDY}")]
     Unanswered(#[from] CephError),

@@ -11,7 +11,7 @@ use persistence_model::{CephKey, ManagedStorage};
 
 use crate::access::Access;
 
-const KINDS: [&str; 3] = ["keyring", "mounted", "conf"];
+const KINDS: [&str; 4] = ["keyring", "mounted", "options", "conf"];
 
 pub(crate) fn path(dir: &Path, name: &str, kind: &str) -> PathBuf {
     dir.join(format!("{name}.{kind}"))
@@ -32,8 +32,9 @@ pub(crate) fn write(dir: &Path, name: &str, storage: &ManagedStorage) -> io::Res
         .create(dir)?;
     let entry = |key: &CephKey| format!("[client.{}]\nkey = {}\n", key.user, key.secret);
     let keyring = path(dir, name, "keyring");
+    // A failover journal relies on reads at the primary OSD.
     let conf = format!(
-        "# Written by Holdfast. Changes are overwritten.\n[global]\nfsid = {}\nmon_host = {}\nkeyring = \"{}\"\n",
+        "# Written by Holdfast. Changes are overwritten.\n[global]\nfsid = {}\nmon_host = {}\nkeyring = \"{}\"\nrados_replica_read_policy = default\n",
         storage.fsid,
         storage.monitors,
         keyring.display()
@@ -55,18 +56,35 @@ fn replace(dir: &Path, path: &Path, text: &str) -> io::Result<()> {
     file.persist(path).map(drop).map_err(|error| error.error)
 }
 
-/// Notes the client id and the [`identity`] of a mount that this node has made.
+/// Notes the client id, the [`identity`], the options and the key of a mount that this node has made.
 pub(super) fn note_mount(
     dir: &Path,
     name: &str,
     client: u64,
     storage: &ManagedStorage,
+    options: &str,
 ) -> io::Result<()> {
-    replace(
-        dir,
-        &path(dir, name, "mounted"),
-        &format!("{client} {}", identity(storage)),
-    )
+    let lines = option_lines(client, storage, options);
+    replace(dir, &path(dir, name, "options"), &lines.join("\n"))?;
+    let mounted = format!("{client} {}", identity(storage));
+    replace(dir, &path(dir, name, "mounted"), &mounted)
+}
+
+fn option_lines(client: u64, storage: &ManagedStorage, options: &str) -> [String; 2] {
+    let CephKey { user, secret } = &storage.mount_key;
+    [format!("{client} {options}"), format!("{user} {secret}")]
+}
+
+/// Tells whether the mount with this client id was made with these options, and with the present key.
+pub(super) fn compare_mount(
+    dir: &Path,
+    name: &str,
+    client: u64,
+    storage: &ManagedStorage,
+    options: &str,
+) -> [bool; 2] {
+    let noted = std::fs::read_to_string(path(dir, name, "options")).unwrap_or_default();
+    option_lines(client, storage, options).map(|wanted| noted.lines().any(|line| line == wanted))
 }
 
 /// The mount point, followed by what is mounted there.
@@ -79,17 +97,11 @@ pub(super) fn identity(storage: &ManagedStorage) -> String {
         uses_kernel,
         ..
     } = storage;
-    let client = if *uses_kernel { "true" } else { "false acl" };
-    format!("{mount_point} {fsid} {file_system} {path} {client}")
-}
-
-/// Tells whether an [`identity`] is that of a `ceph-fuse` without POSIX ACLs.
-pub(super) fn ignores_acls(identity: &str) -> bool {
-    identity.ends_with(" false")
+    format!("{mount_point} {fsid} {file_system} {path} {uses_kernel}")
 }
 
 /// What [`note_mount`] has written.
-pub(super) fn own_mount(dir: &Path, name: &str) -> Option<(u64, String)> {
+pub(crate) fn own_mount(dir: &Path, name: &str) -> Option<(u64, String)> {
     let text = std::fs::read_to_string(path(dir, name, "mounted")).ok()?;
     let (client, identity) = text.split_once(' ')?;
     Some((client.parse().ok()?, identity.to_owned()))

@@ -33,6 +33,23 @@ const POSIX_ACLS: [&str; 2] = [
     "--fuse_default_permissions=false",
 ];
 
+/// An evicted mount must stay evicted, whatever the Ceph cluster's configuration says.
+const FUSE_OPTIONS: [&str; 2] = [
+    "--fuse_disable_pagecache=true",
+    "--client_reconnect_stale=false",
+];
+/// `ms_mode` selects Ceph's current protocol, with the encryption that the cluster demands.
+const KERNEL_OPTIONS: &str =
+    "nosuid,nodev,ms_mode=prefer-crc,read_from_replica=no,recover_session=clean";
+
+/// A mount that was made with other options is outdated.
+pub(super) fn options(storage: &ManagedStorage) -> String {
+    match storage.uses_kernel {
+        true => KERNEL_OPTIONS.to_owned(),
+        false => [FUSE_OPTIONS, POSIX_ACLS].concat().join(" "),
+    }
+}
+
 /// Asks a mount for its client id on a thread that may never return. None: it has failed.
 pub(crate) fn session_at(point: PathBuf) -> Receiver<Option<u64>> {
     may_hang::start(move || {
@@ -93,7 +110,9 @@ pub(crate) async fn mount(
     };
     mount_with(&mut command, point).await?;
     match timeout(PROGRAM_MAX, session_at(point.into())).await {
-        Ok(Ok(Some(client))) => files::note_mount(dir, name, client, storage).map_err(not_written),
+        Ok(Ok(Some(client))) => {
+            files::note_mount(dir, name, client, storage, &options(storage)).map_err(not_written)
+        }
         _ => Err(MountError::NoSession),
     }
 }
@@ -107,7 +126,8 @@ pub(crate) async fn retire(
     let outdated = files::own_mount(dir, name)
         .filter(|(_, mounted)| wanted.is_none_or(|it| files::identity(it) != *mounted));
     if let Some((client, mounted)) = outdated {
-        unmount_own(client, &mounted, "its storage was removed").await?;
+        let point = mounted.split(' ').next().unwrap_or_default();
+        unmount_own(client, point, "its storage was removed").await?;
     }
     wanted.map_or_else(
         || files::remove(dir, name).map_err(MountError::RemoveFiles),
@@ -115,35 +135,27 @@ pub(crate) async fn retire(
     )
 }
 
-/// Unmounts each `ceph-fuse` that this node has mounted without POSIX ACLs. Such a mount outlasts
-/// the upgrade of its node.
-pub(crate) async fn retire_without_acls(dir: &Path) {
-    for name in files::names(dir) {
-        if let Some((client, mounted)) = files::own_mount(dir, &name)
-            && files::ignores_acls(&mounted)
-            && let Err(error) = unmount_own(client, &mounted, "it ignores POSIX ACLs").await
-        {
-            let error = error.to_string();
-            tracing::warn!(
-                storage = name,
-                error,
-                "a mount that ignores POSIX ACLs stays: unmount it"
-            );
-        }
-    }
-}
-
-/// Unmounts the mount of this [`files::identity`], unless it has another session by now.
-async fn unmount_own(client: u64, identity: &str, because: &str) -> Result<(), MountError> {
-    let point = identity.split(' ').next().unwrap_or_default();
+/// Unmounts a mount, unless it has another session by now. Tells whether it did.
+pub(super) async fn unmount_own(
+    client: u64,
+    point: &str,
+    because: &str,
+) -> Result<bool, MountError> {
     let session = timeout(PROGRAM_MAX, session_at(point.into())).await;
     let is_foreign = matches!(session, Ok(Ok(Some(other))) if other != client);
-    if !is_foreign && CephClient::mounted_on(point.as_ref()).is_some() {
+    let is_own = !is_foreign && CephClient::mounted_on(point.as_ref()).is_some();
+    if is_own {
         let options = ["--no-canonicalize", "--internal-only", "--lazy", point];
         run(Command::new("umount").args(options)).await?;
         tracing::info!(mount_point = point, "CephFS unmounted: {because}");
     }
-    Ok(())
+    Ok(is_own)
+}
+
+/// Tells whether an unmount would take another mount with it, or that is unknown.
+pub(super) fn has_mount_below(point: &str) -> bool {
+    let mounts = std::fs::read_to_string("/proc/self/mounts");
+    mounts.map_or(true, |all| all.contains(&format!(" {point}/")))
 }
 
 fn prepare(point: &Path) -> std::io::Result<()> {
@@ -163,7 +175,7 @@ fn prepare(point: &Path) -> std::io::Result<()> {
 
 fn kernel_command(conf: &Path, storage: &ManagedStorage) -> Command {
     let options = format!(
-        "name={},conf={},mds_namespace={},recover_session=clean,mount_timeout=10,_netdev",
+        "name={},conf={},mds_namespace={},{KERNEL_OPTIONS},mount_timeout=10,_netdev",
         storage.mount_key.user,
         conf.display(),
         storage.file_system
@@ -207,16 +219,12 @@ async fn fuse_command(conf: &Path, storage: &ManagedStorage) -> Result<Command, 
         "--client_fs",
         &storage.file_system,
     ]);
+    command.args(["-r", mount_of(storage).mounted_path().0, LOGON_LIMIT]);
+    command
+        .args(FUSE_OPTIONS)
+        .args(CHEAP_REQUESTS)
+        .args(POSIX_ACLS);
     command.args([
-        "-r",
-        mount_of(storage).mounted_path().0,
-        LOGON_LIMIT,
-        "--fuse_disable_pagecache=true",
-    ]);
-    command.args(CHEAP_REQUESTS).args(POSIX_ACLS);
-    // An evicted mount must stay evicted, whatever the Ceph cluster's configuration says.
-    command.args([
-        "--client_reconnect_stale=false",
         &storage.mount_point,
         "-o",
         fuse_options(&libfuse.to_string_lossy()),

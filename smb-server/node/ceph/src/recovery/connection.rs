@@ -40,7 +40,8 @@ struct Request {
 pub(super) struct Connection(mpsc::UnboundedSender<Request>);
 
 impl Connection {
-    pub(super) fn new(logon: Logon, runtime: &Handle) -> Self {
+    /// `logon` is asked for each process, because the keys change.
+    pub(super) fn new(logon: impl Fn() -> Logon + Send + Sync + 'static, runtime: &Handle) -> Self {
         let (sender, mut requests) = mpsc::unbounded_channel();
         runtime.spawn(async move {
             while let Some(first) = requests.recv().await {
@@ -53,12 +54,7 @@ impl Connection {
         Self(sender)
     }
 
-    pub(super) fn send(
-        &self,
-        call: Call,
-        limit: Duration,
-        reply: impl FnOnce(Answer) + Send + 'static,
-    ) {
+    fn send(&self, call: Call, limit: Duration, reply: impl FnOnce(Answer) + Send + 'static) {
         _ = self.0.send(Request {
             call,
             deadline: Instant::now() + limit,
@@ -89,7 +85,7 @@ fn unanswered() -> Answer {
 
 /// Runs processes until there is no more work.
 async fn serve(
-    logon: &Logon,
+    logon: &(impl Fn() -> Logon + Sync),
     first: Request,
     requests: &mut mpsc::UnboundedReceiver<Request>,
 ) -> io::Result<()> {
@@ -103,7 +99,7 @@ async fn serve(
         )
         .await?;
         input
-            .write_all((serde_json::to_string(logon)? + "\n").as_bytes())
+            .write_all((serde_json::to_string(&logon())? + "\n").as_bytes())
             .await?;
         backlog = exchange((input, output), backlog, requests).await?;
     }
@@ -191,7 +187,7 @@ mod tests {
         let (sender, mut requests) = mpsc::unbounded_channel();
         let (connection, (own, _process)) = (Connection(sender), tokio::io::duplex(4096));
         let (began, limit) = (Instant::now(), IDLE_MAX * 10);
-        connection.send(Call::RecoverFirst(1), limit, drop);
+        connection.send(Call::Inode(1), limit, drop);
         let (output, input) = tokio::io::split(own);
         let left = exchange((input, output), Vec::new(), &mut requests).await;
         assert!(left.unwrap().is_empty() && began.elapsed() >= limit);

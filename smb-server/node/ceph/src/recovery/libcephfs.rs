@@ -1,4 +1,4 @@
-//! The clients of libcephfs that a `ceph-recovery` process uses.
+//! The client of libcephfs through which a `ceph-recovery` process asks the MDS. It mounts nothing.
 
 #![allow(unsafe_code, reason = "calls the C interface of libcephfs")]
 
@@ -14,7 +14,6 @@ use super::wire::Logon;
 use crate::librados::{Cluster, Connect, Create, Free, ReadFile, SETTINGS, Set, checked, symbol};
 
 // The types of cephfs/libcephfs.h.
-type WithText = unsafe extern "C" fn(Cluster, *const c_char) -> c_int;
 type Shutdown = unsafe extern "C" fn(Cluster);
 type MdsCommand = unsafe extern "C" fn(
     Cluster,
@@ -71,7 +70,6 @@ impl Client {
 }
 
 impl Drop for Client {
-    /// Also unmounts it.
     fn drop(&mut self) {
         // SAFETY: the symbol has this type, and the client is not used again.
         unsafe {
@@ -79,22 +77,6 @@ impl Drop for Client {
                 shutdown(self.raw());
             }
         }
-    }
-}
-
-/// Asks for the attributes of a file, by mounting it. That is the first request of the session, so
-/// the session holds no capability while it waits. No fence would evict it.
-pub(super) fn wait_for_attributes(logon: &Logon, path: Vec<u8>) -> io::Result<()> {
-    let client = Client::new(logon, &logon.data_user)?;
-    let (file_system, path) = (CString::new(&*logon.file_system)?, CString::new(path)?);
-    // SAFETY: both symbols have this type, the client was created, and the strings outlive the calls.
-    unsafe {
-        let select: WithText = symbol(client.library, c"ceph_select_filesystem")?;
-        checked(select(client.raw(), file_system.as_ptr()))?;
-        checked(symbol::<WithText>(client.library, c"ceph_mount")?(
-            client.raw(),
-            path.as_ptr(),
-        ))
     }
 }
 

@@ -7,6 +7,8 @@ use std::io;
 pub(crate) struct MdsMap {
     pub(crate) ranks: Vec<u32>,
     pub(crate) file_bytes_max: u64,
+    /// Which server has each rank. None: a rank has no active one.
+    pub(crate) servers: Option<String>,
 }
 
 impl MdsMap {
@@ -29,8 +31,11 @@ impl MdsMap {
         let ranks =
             field("in").and_then(|all| all.split(',').map(|rank| rank.parse().ok()).collect());
         let size = field("max_file_size").and_then(|size| size.parse().ok());
+        let ranks: Vec<u32> = ranks.ok_or_else(|| unreadable("ranks"))?;
+        let is_active = output.matches(" state up:active ").count() >= ranks.len();
         Ok(Self {
-            ranks: ranks.ok_or_else(|| unreadable("ranks"))?,
+            ranks,
+            servers: field("up").filter(|_| is_active).map(str::to_owned),
             file_bytes_max: size.ok_or_else(|| unreadable("max_file_size"))?,
         })
     }
@@ -41,11 +46,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_servers_are_known_only_while_all_ranks_are_active() {
+        let real = include_str!("../../fuzz/corpus/replies/fs-get");
+        let servers = |output: &str| MdsMap::parse(output).unwrap().servers;
+        assert!(servers(real).unwrap().starts_with("{0="));
+        assert_eq!(servers(&real.replace("up:active", "up:replay")), None);
+    }
+
+    #[test]
     fn inline_data_must_be_known_to_be_off() {
         let map = |line| MdsMap::parse(&format!("max_file_size\t7\nin\t0,1\n{line}\n"));
         let expected = MdsMap {
             ranks: vec![0, 1],
             file_bytes_max: 7,
+            servers: None,
         };
         assert_eq!(map("inline_data\tdisabled").unwrap(), expected);
         for line in [

@@ -29,7 +29,6 @@ use smb_backend::{
 use smb_server::{Clock as _, StorageRecovery, SystemClock};
 use tokio::{
     runtime::Handle,
-    sync::Semaphore,
     time::{Instant, sleep, timeout},
 };
 
@@ -44,33 +43,23 @@ use super::{Ceph, managed::files};
 
 pub use error::RecoveryError;
 
-/// After this time, a file is opened in the usual way.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// A standby MDS has taken over by then. After this time, a file is opened in the usual way.
+const TAKEOVER_MAX: Duration = Duration::from_secs(60);
 const SIZE_MAX: Duration = Duration::from_secs(25);
 const POLL_PAUSE: Duration = Duration::from_millis(40);
 /// A mount that lives answers within this time, so a plain crash needs no question to the MDS.
 const MOUNT_ANSWER_MAX: Duration = Duration::from_millis(100);
-/// Longer than any recovery that was measured.
-const RECOVERY_MAX: Duration = Duration::from_secs(3600);
-/// Each of these files has a CephFS client of its own.
-const URGENT_MAX: usize = 8;
 const ROOT_INODE: u64 = 1;
 
 /// The connections of one node to its managed storage.
 #[derive(Debug)]
 pub struct Recoveries {
     ceph_dir: PathBuf,
-    connections: Mutex<BTreeMap<Logon, (Connection, Urgent)>>,
+    /// By the path of the storage's configuration.
+    connections: Mutex<BTreeMap<PathBuf, Connection>>,
     mounts: Arc<MountQuestions>,
     stand_in: Option<Arc<StandIn>>,
-}
-
-/// A second process, for [`Call::RecoverFirst`]. An overdue call of a journal must not end it: the
-/// MDS would wait a minute for its sessions.
-#[derive(Debug, Clone)]
-struct Urgent {
-    connection: Connection,
-    turns: Arc<Semaphore>,
 }
 
 fn logon_at(ceph_dir: &Path, state: &State, path: &str) -> Option<Logon> {
@@ -92,7 +81,7 @@ pub async fn test(ceph: &Ceph) -> Result<(), RecoveryError> {
             .collect()
     });
     for logon in logons {
-        let connection = Connection::new(logon, &Handle::current());
+        let connection = Connection::new(move || logon.clone(), &Handle::current());
         Inode::parse(&connection.call(Call::Inode(ROOT_INODE), ANSWER_MAX).await?)?;
     }
     Ok(())
@@ -156,24 +145,22 @@ impl Recoveries {
                 .ancestors()
                 .find_map(CephClient::mounted_on)?;
         }
-        let connect = |logon| {
-            self.connections
-                .lock()
-                .entry(logon)
-                .or_insert_with_key(|logon| {
-                    let urgent = Urgent {
-                        connection: Connection::new(logon.clone(), runtime),
-                        turns: Arc::new(Semaphore::new(URGENT_MAX)),
-                    };
-                    (Connection::new(logon.clone(), runtime), urgent)
-                })
+        let connect = |first: Logon| {
+            let (store, dir, path) = (store.clone(), self.ceph_dir.clone(), path.clone());
+            let mut all = self.connections.lock();
+            let entry = all.entry(first.conf.clone());
+            let present = move || {
+                let logon = store.with_state(|state| logon_at(&dir, state, &path));
+                logon.unwrap_or_else(|| first.clone())
+            };
+            entry
+                .or_insert_with(|| Connection::new(present, runtime))
                 .clone()
         };
-        let (connection, urgent) = logon.map(connect).unzip();
+        let connection = logon.map(connect);
         Some(Arc::new(CephRecovery {
             store: store.clone(),
             connection,
-            urgent,
             directory: path.into(),
             mounts: Arc::clone(&self.mounts),
         }))
@@ -183,7 +170,6 @@ impl Recoveries {
 struct CephRecovery {
     store: Store,
     connection: Option<Connection>,
-    urgent: Option<Urgent>,
     /// That of the share.
     directory: PathBuf,
     mounts: Arc<MountQuestions>,
@@ -199,9 +185,16 @@ impl CephRecovery {
         number: u64,
         is_silent: impl Fn() -> bool,
     ) -> Result<Option<Inode>, RecoveryError> {
-        let began = Instant::now();
+        let (asked, mut first_answer) = (Instant::now(), None);
         loop {
-            let dump = connection.call(Call::Inode(number), ANSWER_MAX).await?;
+            let dump = match connection.call(Call::Inode(number), ANSWER_MAX).await {
+                Err(RecoveryError::Unanswered) if asked.elapsed() < TAKEOVER_MAX => {
+                    sleep(POLL_PAUSE).await;
+                    continue;
+                }
+                answer => answer?,
+            };
+            let began = *first_answer.get_or_insert_with(Instant::now);
             if dump.trim_ascii().is_empty() {
                 return Ok(None);
             }
@@ -289,24 +282,6 @@ impl StorageRecovery for CephRecovery {
 
     fn mount_answers(&self, node: NodeId) -> BoxFuture<'_, ()> {
         Box::pin(self.mounts.ask(&self.directory, node).cancelled_owned())
-    }
-
-    fn recover_first(&self, inode: u64) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            let Some(urgent) = &self.urgent else { return };
-            let turn = Arc::clone(&urgent.turns).acquire_owned().await;
-            let call = Call::RecoverFirst(inode);
-            urgent.connection.send(call, RECOVERY_MAX, move |answer| {
-                drop(turn);
-                if let Err(error) = answer {
-                    tracing::warn!(
-                        error = error.to_string(),
-                        inode,
-                        "a blocked file waits for its turn at the MDS"
-                    );
-                }
-            });
-        })
     }
 
     fn path_of(&self, inode: u64) -> Option<String> {

@@ -10,6 +10,7 @@ use std::{
     ptr,
     sync::atomic::{AtomicPtr, Ordering::Relaxed},
     thread,
+    time::Duration,
 };
 
 use holdfast_base::exit::{Failure, UNAVAILABLE};
@@ -17,7 +18,7 @@ use parking_lot::Mutex;
 
 use super::{
     inode::Inode,
-    libcephfs::{self, Mds},
+    libcephfs::Mds,
     mds_map::MdsMap,
     wire::{Call, Logon, Objects},
 };
@@ -28,6 +29,8 @@ use crate::{
 
 /// Objects of one file that are probed at once.
 const PROBES_MAX: usize = 128;
+/// Pause between two reads of the map of the metadata servers.
+const MAP_PAUSE: Duration = Duration::from_millis(200);
 
 // The types of rados/librados.h.
 type Completion = *mut c_void;
@@ -39,8 +42,7 @@ type OfCompletion = unsafe extern "C" fn(Completion) -> c_int;
 type Release = unsafe extern "C" fn(Completion);
 
 struct FileSystem {
-    logon: Logon,
-    rados: Rados,
+    rados: &'static Rados,
     mds: Mds,
     ranks: Vec<CString>,
     file_bytes_max: u64,
@@ -58,13 +60,13 @@ impl FileSystem {
             key: Some(key),
         })?;
         let command = serde_json::json!({"prefix": "fs get", "fs_name": logon.file_system});
-        let map = MdsMap::parse(&rados.run(&command.to_string())?)?;
+        let rados = &*Box::leak(Box::new(rados));
+        let map = follow_servers(move || MdsMap::parse(&rados.run(&command.to_string())?))?;
         let name = |rank| CString::new(format!("{}:{rank}", logon.file_system));
         let fs = Self {
             ranks: map.ranks.iter().map(name).collect::<Result<_, _>>()?,
             file_bytes_max: map.file_bytes_max,
             mds: Mds::connect(logon)?,
-            logon: logon.clone(),
             rados,
             pools: Mutex::default(),
         };
@@ -80,26 +82,7 @@ impl FileSystem {
                 self.file_bytes_max,
             ))?),
             Call::Read(objects, offset, length) => self.read(&objects, offset, length),
-            Call::RecoverFirst(number) => self.recover_first(number).map(|()| Vec::new()),
         }
-    }
-
-    /// The MDS recovers those files first that a request waits for.
-    fn recover_first(&self, number: u64) -> io::Result<()> {
-        let command = r#"{"prefix": "perf dump", "logger": "mds_cache", "format": "json"}"#;
-        let has_queue = |rank| {
-            let counters: serde_json::Value =
-                serde_json::from_slice(&self.mds.run(rank, command).ok()?).ok()?;
-            Some(counters["mds_cache"]["num_recovering_enqueued"].as_u64()? > 0)
-        };
-        if self.ranks.iter().all(|rank| has_queue(rank) == Some(false)) {
-            return Ok(());
-        }
-        let inode = Inode::parse(&self.inode(number)?).ok();
-        let blocked = inode.filter(|it| it.recovery_time().is_some());
-        blocked.and_then(|it| it.path()).map_or(Ok(()), |path| {
-            libcephfs::wait_for_attributes(&self.logon, path)
-        })
     }
 
     fn inode(&self, number: u64) -> io::Result<Vec<u8>> {
@@ -230,6 +213,25 @@ impl FileSystem {
             .try_for_each(|code| or_hole(code?))
             .map(|()| sizes)
     }
+}
+
+/// Waits until every rank is active. Ends the process when that changes, because a command to an
+/// MDS that has died never returns.
+fn follow_servers(read: impl Fn() -> io::Result<MdsMap> + Send + 'static) -> io::Result<MdsMap> {
+    let mut map = read()?;
+    while map.servers.is_none() {
+        thread::sleep(MAP_PAUSE);
+        map = read()?;
+    }
+    let servers = map.servers.clone();
+    thread::Builder::new().spawn(move || {
+        while !read().is_ok_and(|now| now.servers != servers) {
+            thread::sleep(MAP_PAUSE);
+        }
+        // `exit` would run the libraries' destructors under the other threads.
+        rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL)
+    })?;
+    Ok(map)
 }
 
 fn name_of(objects: &Objects, number: u64) -> CString {

@@ -38,6 +38,4 @@ pub(super) enum Call {
     Size(Objects, u64, u64),
     /// So many bytes from an offset.
     Read(Objects, u64, usize),
-    /// Puts a blocked file at the front of the MDS's queue, and waits for its recovery.
-    RecoverFirst(u64),
 }

@@ -72,7 +72,7 @@ pub struct StatusArgs {
     /// Also show the Raft leader, term and index, the version and the certificate
     #[arg(long, short)]
     pub verbose: bool,
-    /// Wait up to this long for the node to be in service, for example after a restart
+    /// Wait up to this long for the node to serve its shares, for example after a restart
     #[arg(long, value_name = "SECONDS", default_value_t = 0, conflicts_with_all = ["hooks", "check", "all"])]
     pub wait: u64,
     /// Show the last runs of the event hooks instead

@@ -58,7 +58,13 @@ pub fn status(args: &StatusArgs) -> Result<(), Failure> {
         }
     }
     let lacks_quorum = findings.iter().any(|finding| finding.is(Code::NoQuorum));
-    serving(status.serving, status.node, status.problem, lacks_quorum)
+    serving(status.serving, status.node, status.problem, lacks_quorum)?;
+    if args.wait == 0 || status.awaited_shares.is_empty() {
+        return Ok(());
+    }
+    let (node, shares) = (status.node, status.awaited_shares.join(", "));
+    let message = format!("node {node} does not serve {shares}: do not stop another node yet");
+    Err(Failure::new(UNAVAILABLE, message))
 }
 
 /// The node's answer; with `--wait` the first one in which it serves, or the last one.
@@ -67,7 +73,7 @@ fn ask(args: &StatusArgs) -> Result<serde_json::Value, Failure> {
     loop {
         let answer = client.get::<serde_json::Value>(GetStatus::PATH);
         let is_final = match &answer {
-            Ok(status) => status["serving"] == true,
+            Ok(status) => status["serving"] == true && status["awaited_shares"][0].is_null(),
             Err(failure) => failure.code != UNAVAILABLE,
         };
         // The findings of the first such answer may be from just before the node served.

@@ -25,6 +25,14 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
                 .at(node),
             );
         }
+        for (point, reason) in &machine.storage.outdated_mounts {
+            let message = format!(
+                "{} must replace its mount of {point}: {reason}",
+                facts.name(node)
+            );
+            let hint = "the node does that by itself; keep the old key in Ceph until then";
+            found.push(Finding::new(Code::StorageOutdated, message, hint).at(node));
+        }
         pools.extend(
             machine
                 .storage

@@ -71,6 +71,7 @@ impl Observer {
             recovery_s: Some(estimate.recovery_s),
             recovery_without_journals_s: Some(estimate.recovery_without_journals_s),
             mount_failures: self.ceph.mount_failures(),
+            outdated_mounts: self.ceph.outdated_mounts(),
             stalled_files: stalled.map(|(share, path)| (name(share), path)).collect(),
             large_files,
             pools: self.store.with_state(|state| pools(state, &sizes)),

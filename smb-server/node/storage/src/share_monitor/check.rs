@@ -10,7 +10,7 @@ use std::{
 use holdfast_base::may_hang;
 use holdfast_ceph::inner_mounts::has_failing_mount;
 use persistence_model::{Share, ShareId, ShareTrouble};
-use smb_backend::{RootId, StorageProbe, VolumeStatus};
+use smb_backend::{RootId, StorageProbe, VolumeStatus, WriteRefusal};
 use smb_server::{Server, StoreExt as _, state::share_health::diagnose};
 use tokio::{
     sync::oneshot::Receiver,
@@ -84,12 +84,15 @@ impl Running {
         let result = may_hang::try_start(move || {
             let probed = probe.map(|probe| probe());
             let mut check = inspect(&share, probed, calls_hang);
-            if check.trouble.is_none()
-                && check.is_shared
-                && probed == Some(StorageProbe::Unknown)
-                && smb_backend::is_out_of_space(Path::new(&share.settings.path), node)
-            {
-                check.trouble = Some(ShareTrouble::Full);
+            if check.trouble.is_none() && check.is_shared && probed == Some(StorageProbe::Unknown) {
+                check.trouble = match smb_backend::write_refusal(share.settings.path.as_ref(), node)
+                {
+                    Some(WriteRefusal::Full) => Some(ShareTrouble::Full),
+                    Some(WriteRefusal::ReadOnly) if !share.settings.read_only => {
+                        Some(ShareTrouble::ReadOnly)
+                    }
+                    Some(WriteRefusal::ReadOnly) | None => None,
+                };
             }
             if check.trouble.is_none_or(ShareTrouble::is_served)
                 && (check.path.as_ref()).is_some_and(|root| has_failing_mount(root, &sessions))

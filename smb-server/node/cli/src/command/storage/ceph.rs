@@ -2,21 +2,23 @@
 //! program: it never reaches a node.
 
 use std::{
-    path::PathBuf,
+    collections::BTreeSet,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
-use admin_api::{
-    printable::shell_word,
-    storage::{StorageAdd, StorageKey, StorageMount},
-};
+use admin_api::storage::{StorageAdd, StorageKey, StorageMount, key_type_problem, value_in};
 use clap::Args;
 use holdfast_base::{
     exit::{DATA, Failure, UNAVAILABLE},
     text_file,
 };
 
-use super::ceph_output::{check_file_system, value_in};
+use super::{ceph_output, users::User};
+use crate::command::warn;
+
+/// Where the `ceph` program looks first.
+const ADMIN_KEYRING: &str = "/etc/ceph/ceph.client.admin.keyring";
 
 /// The reasons are in docs/operations/cephfs.md.
 const TUNING: [[&str; 3]; 3] = [
@@ -40,74 +42,19 @@ pub struct CephArgs {
     /// Take the two keys from this file, which was made with the output of --print-commands
     #[arg(long, value_name = "FILE", conflicts_with_all = ["admin_keyring", "admin_user", "tune_ceph"])]
     pub keyring: Option<PathBuf>,
+    /// Only print the commands with which Ceph's administrator makes the keys
+    #[arg(long, conflicts_with = "tune_ceph")]
+    pub print_commands: bool,
     /// Shorten failovers: set Ceph's paxos_propose_interval, mds_max_file_recover and
-    /// mds_client_writeable_range_max_inc_objs
+    /// mds_client_writeable_range_max_inc_objs, unless they are set
     #[arg(long)]
     pub tune_ceph: bool,
-}
-
-/// A Ceph user with its capabilities.
-pub(super) struct User {
-    name: String,
-    capabilities: Vec<String>,
-}
-
-/// The users of the mounts and of the fence.
-pub(super) fn users(cluster: &str, name: &str, mount: &StorageMount) -> [User; 2] {
-    let cluster = cluster
-        .to_lowercase()
-        .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-    let (fs, path) = (&mount.cephfs, mount.mounted_path().0);
-    let user = |name, all: &[&str]| User {
-        name,
-        capabilities: all.iter().map(|it| (*it).to_owned()).collect(),
-    };
-    let (mon, mds, osd) = (
-        format!("allow r fsname={fs}"),
-        format!("allow rwps fsname={fs} path={path}"),
-        format!("allow rw tag cephfs data={fs}"),
-    );
-    [
-        user(
-            format!("holdfast.{cluster}.{name}"),
-            &["mon", &mon, "mds", &mds, "osd", &osd],
-        ),
-        user(
-            format!("holdfast-fence.{cluster}"),
-            &[
-                "mon",
-                "allow r, allow command \"osd blocklist\"",
-                "mds",
-                "allow *",
-            ],
-        ),
-    ]
-}
-
-/// The commands with which Ceph's administrator makes `holdfast.conf` and `holdfast.keyring`.
-pub(super) fn commands(users: &[User; 2]) -> Vec<String> {
-    let create = |(user, redirect): (&User, &str)| {
-        let pairs = user
-            .capabilities
-            .as_chunks()
-            .0
-            .iter()
-            .map(|[service, allowed]| format!("{service} {}", shell_word(allowed)));
-        format!(
-            "ceph auth get-or-create client.{} {} {redirect}holdfast.keyring",
-            user.name,
-            Vec::from_iter(pairs).join(" ")
-        )
-    };
-    let first = [
-        "umask 077",
-        "ceph config generate-minimal-conf >holdfast.conf",
-    ]
-    .map(str::to_owned);
-    first
-        .into_iter()
-        .chain(users.iter().zip([">", ">>"]).map(create))
-        .collect()
+    /// A further RADOS namespace that the mounts may use; `NAME*` for all that begin with NAME
+    #[arg(long, value_name = "NAME", value_parser = super::users::namespace)]
+    pub namespace: Vec<String>,
+    /// Let the fence run `ceph mds fail` for an MDS on a dead node's machine. Default: as before
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub allow_mds_fail: Option<bool>,
 }
 
 impl CephArgs {
@@ -144,7 +91,14 @@ impl CephArgs {
             .lines()
             .rfind(|line| !line.trim().is_empty())
             .unwrap_or_default();
-        let remedy = "check --ceph-conf and the keyring; without an administrator's key, use --print-commands";
+        let keys =
+            std::fs::read_to_string(keyring.map_or(Path::new(ADMIN_KEYRING), PathBuf::as_path));
+        let remedy = keys
+            .unwrap_or_default()
+            .split("key = ")
+            .skip(1)
+            .find_map(key_type_problem);
+        let remedy = remedy.unwrap_or("check --ceph-conf and the keyring; without an administrator's key, use --print-commands");
         Err(Failure::new(
             UNAVAILABLE,
             format!("`ceph {}` failed: {reason}; {remedy}", words.join(" ")),
@@ -165,38 +119,97 @@ impl CephArgs {
         &self,
         name: &str,
         mount: StorageMount,
-        [of_mounts, of_fence]: [User; 2],
+        of_mounts: &User,
+        of_fence: &User,
     ) -> Result<StorageAdd, Failure> {
         let logon = self
             .keyring
             .as_ref()
-            .map(|_| self.key(&of_fence))
+            .map(|_| self.key(of_fence))
             .transpose()?;
         let logon = logon.as_ref().map(|key| key.user.as_str());
         let listed = self.run(logon, &["fs", "ls", "--format", "json"])?;
-        check_file_system(&listed, &mount.cephfs, mount.data_pool.as_deref())
+        ceph_output::check_file_system(&listed, &mount.cephfs, mount.data_pool.as_deref())
             .map_err(|wrong| Failure::new(DATA, wrong))?;
         let conf = self.run(logon, &["config", "generate-minimal-conf"])?;
         let setting = |key| {
             value_in(&conf, "global", key)
                 .ok_or_else(|| Failure::new(UNAVAILABLE, format!("Ceph does not report its {key}")))
         };
-        let request = StorageAdd {
+        Ok(StorageAdd {
             name: name.to_owned(),
             mount,
             fsid: setting("fsid")?,
             monitors: setting("mon_host")?,
-            mount_key: self.key(&of_mounts)?,
-            fence_key: self.key(&of_fence)?,
-        };
-        for [daemon, name, value] in TUNING.into_iter().filter(|_| self.tune_ceph) {
-            self.run(None, &["config", "set", daemon, name, value])?;
-        }
-        Ok(request)
+            mount_key: self.key(of_mounts)?,
+            fence_key: self.key(of_fence)?,
+            replace: false,
+        })
     }
 
-    fn key(&self, user: &User) -> Result<StorageKey, Failure> {
-        let entity = format!("client.{}", user.name);
+    /// Tells whether this command may create and delete keys.
+    pub(super) const fn is_administrator(&self) -> bool {
+        self.keyring.is_none() && !self.print_commands
+    }
+
+    fn read<T>(
+        &self,
+        words: &[&str],
+        decode: impl FnOnce(&str) -> serde_json::Result<T>,
+    ) -> Result<T, Failure> {
+        let output = self.run(None, &[words, &["--format", "json"]].concat())?;
+        decode(&output).map_err(|error| {
+            let message = format!("unexpected output of `ceph {}`: {error}", words.join(" "));
+            Failure::new(UNAVAILABLE, message)
+        })
+    }
+
+    /// Carries `--tune-ceph` out. A value that Ceph's administrator has set stays.
+    pub(super) fn tune(&self) -> Result<(), Failure> {
+        if !self.tune_ceph {
+            return Ok(());
+        }
+        let chosen = self.read(&["config", "dump"], ceph_output::options_in)?;
+        for [daemon, name, value] in TUNING {
+            if chosen.contains(name) {
+                warn(&format!(
+                    "{name} is set in Ceph, and stays; the shortest failovers need {value}"
+                ));
+            } else {
+                self.run(None, &["config", "set", daemon, name, value])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// All users of the Ceph cluster.
+    pub(super) fn users(&self) -> Result<BTreeSet<String>, Failure> {
+        self.read(&["auth", "ls"], ceph_output::users_in)
+    }
+
+    /// The users that have mounted a file system.
+    pub(super) fn users_of_mounts(&self, fs: &str) -> Result<BTreeSet<String>, Failure> {
+        let words = ["tell", &format!("mds.{fs}:0"), "client", "ls"];
+        self.read(&words, ceph_output::users_of_sessions)
+    }
+
+    pub(super) fn delete_user(&self, user: &str) -> Result<(), Failure> {
+        self.run(None, &["auth", "rm", &format!("client.{user}")])
+            .map(drop)
+    }
+
+    /// What a user may do at a service. Empty without an administrator's key, or without that user.
+    pub(super) fn capabilities(&self, user: &str, service: &str) -> Result<String, Failure> {
+        if !self.is_administrator() || !self.users()?.contains(user) {
+            return Ok(String::new());
+        }
+        let decode = |got: &str| ceph_output::capabilities_in(got, service);
+        self.read(&["auth", "get", &format!("client.{user}")], decode)
+    }
+
+    /// Reads a user's key from `--keyring`, or else creates the user or sets its capabilities.
+    pub(super) fn key(&self, user: &User) -> Result<StorageKey, Failure> {
+        let entity = user.entity();
         let secret = if let Some(file) = &self.keyring {
             let missing = || {
                 Failure::new(
@@ -213,9 +226,11 @@ impl CephArgs {
                 self.run(
                     None,
                     &Vec::from_iter(
-                        ["auth", verb, &entity]
-                            .into_iter()
-                            .chain(user.capabilities.iter().map(String::as_str)),
+                        ["auth", verb, &entity].into_iter().chain(
+                            user.capabilities
+                                .iter()
+                                .flat_map(|(service, allowed)| [service, allowed.as_str()]),
+                        ),
                     ),
                 )
             };

@@ -1,6 +1,8 @@
 //! Reads what the `ceph` program prints for `storage add`. The fuzz target of `holdfast-ceph` has
 //! this file too.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::Deserialize;
 
 /// Why a file system cannot be used.
@@ -45,35 +47,50 @@ pub(super) fn check_file_system(
     }
 }
 
-/// A value in a configuration or keyring that Ceph has printed.
-pub(super) fn value_in(text: &str, section: &str, key: &str) -> Option<String> {
-    let lines = text
-        .lines()
-        .map(str::trim)
-        .skip_while(|line| *line != format!("[{section}]"))
-        .skip(1);
-    let mut pairs = lines
-        .take_while(|line| !line.starts_with('['))
-        .filter_map(|line| line.split_once('='));
-    Some(
-        pairs
-            .find(|(name, _)| name.trim() == key)?
-            .1
-            .trim()
-            .to_owned(),
-    )
+/// The users, without `client.`, in the output of `ceph auth ls`.
+pub(super) fn users_in(listed: &str) -> serde_json::Result<BTreeSet<String>> {
+    #[derive(Deserialize)]
+    struct Listed {
+        auth_dump: Vec<Entity>,
+    }
+    let all = serde_json::from_str::<Listed>(listed)?.auth_dump;
+    let user = |it: &Entity| it.entity.strip_prefix("client.").map(str::to_owned);
+    Ok(all.iter().filter_map(user).collect())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// What the output of `ceph auth get` allows at a service.
+pub(super) fn capabilities_in(got: &str, service: &str) -> serde_json::Result<String> {
+    let [mut user]: [Entity; 1] = serde_json::from_str(got)?;
+    Ok(user.caps.remove(service).unwrap_or_default())
+}
 
-    #[test]
-    fn a_key_is_read_only_from_its_own_section() {
-        let keyring = "[client.a]\r\n\tcaps mon = \"allow r\"\r\n[client.b]\r\n\tkey = QQ==\r\n";
-        assert_eq!(
-            ["client.a", "client.b"].map(|user| value_in(keyring, user, "key")),
-            [None, Some("QQ==".to_owned())]
-        );
+#[derive(Deserialize)]
+struct Entity {
+    entity: String,
+    caps: BTreeMap<String, String>,
+}
+
+/// The users of the sessions in the output of `ceph tell mds.NAME client ls`.
+pub(super) fn users_of_sessions(listed: &str) -> serde_json::Result<BTreeSet<String>> {
+    #[derive(Deserialize)]
+    struct Session {
+        client_metadata: Metadata,
     }
+    #[derive(Deserialize)]
+    struct Metadata {
+        entity_id: Option<String>,
+    }
+    let all: Vec<Session> = serde_json::from_str(listed)?;
+    let users = all.into_iter().map(|it| it.client_metadata.entity_id);
+    Ok(users.flatten().collect())
+}
+
+/// The names of the options in the output of `ceph config dump`.
+pub(super) fn options_in(dump: &str) -> serde_json::Result<BTreeSet<String>> {
+    #[derive(Deserialize)]
+    struct Setting {
+        name: String,
+    }
+    let all: Vec<Setting> = serde_json::from_str(dump)?;
+    Ok(all.into_iter().map(|it| it.name).collect())
 }

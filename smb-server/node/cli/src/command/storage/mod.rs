@@ -2,6 +2,9 @@
 
 mod ceph;
 mod ceph_output;
+mod rights;
+mod rotate;
+mod users;
 
 use std::{
     path::{Path, PathBuf},
@@ -10,13 +13,19 @@ use std::{
 
 use admin_api::{
     answer::Named,
-    routes::{GetCaller, GetStorage, PostStorage, PostStorageRemove},
-    storage::{MountClient, MountState, StorageMount, StorageView},
+    routes::{GetStatus, GetStorage, PostStorage, PostStorageMonitors, PostStorageRemove},
+    storage::{MountClient, MountState, StorageAdd, StorageMonitors, StorageMount, StorageView},
 };
 pub use ceph::CephArgs;
 use clap::{Args, Subcommand};
 use holdfast_base::exit::{DATA, Failure, UNAVAILABLE, USAGE};
+use indicatif::ProgressBar;
 
+use self::{
+    rights::Namespaces,
+    rotate::RotateArgs,
+    users::{Names, User},
+};
 use super::{
     args::{LookArgs, NameArgs},
     output::say_heading,
@@ -37,8 +46,10 @@ pub enum StorageCommand {
     Add(Box<AddArgs>),
     /// List the storage, with its state at each node
     List(LookArgs),
-    /// Repair the keys of a storage, and read the addresses of Ceph's monitors again
-    Renew(RenewArgs),
+    /// Repair the keys of a storage, or give Ceph's monitors new addresses
+    Renew(Box<RenewArgs>),
+    /// Replace all keys, and then the mounts, one node at a time. Exit code 69 if old keys remain
+    Rotate(Box<RotateArgs>),
     /// Unmount a storage that has no share; its files stay
     Remove(NameArgs),
 }
@@ -48,7 +59,7 @@ pub enum StorageCommand {
 pub struct AddArgs {
     /// The name, and how Ceph is reached.
     #[command(flatten)]
-    pub storage: RenewArgs,
+    pub storage: StorageArgs,
     /// The name of the Ceph file system
     #[arg(long, value_name = "FS")]
     pub cephfs: String,
@@ -67,14 +78,25 @@ pub struct AddArgs {
     /// The CephFS client
     #[arg(long, value_parser = ["fuse", "kernel"], default_value = "fuse")]
     pub client: String,
-    /// Only print the commands with which Ceph's administrator makes the keys
-    #[arg(long, conflicts_with = "tune_ceph")]
-    pub print_commands: bool,
+    /// Give an existing storage this file system, as after a restore. Its shares must not be served
+    #[arg(long)]
+    pub replace: bool,
 }
 
 /// `storage renew`.
 #[derive(Debug, Args)]
 pub struct RenewArgs {
+    /// The name, and how Ceph is reached.
+    #[command(flatten)]
+    pub storage: StorageArgs,
+    /// Only set the addresses of Ceph's monitors, as in `mon_host`; needs no key
+    #[arg(long, value_name = "ADDRESSES", conflicts_with = "CephArgs")]
+    pub monitors: Option<String>,
+}
+
+/// A storage, and how Ceph is reached.
+#[derive(Debug, Args)]
+pub struct StorageArgs {
     /// Which node.
     #[command(flatten)]
     pub look: LookArgs,
@@ -91,12 +113,9 @@ pub struct RenewArgs {
 /// Ceph or the node refuses, or a node cannot mount.
 pub fn run(command: &StorageCommand) -> Result<(), Failure> {
     match command {
-        StorageCommand::Add(args) if args.print_commands => print_commands(args),
-        StorageCommand::Add(args) => add_and_show(&args.storage, mount_of(args)?),
-        StorageCommand::Renew(args) => add_and_show(
-            args,
-            named(&AdminClient::of(&args.look.at)?, &args.name)?.mount,
-        ),
+        StorageCommand::Add(args) => add_and_show(&args.storage, mount_of(args)?, args.replace),
+        StorageCommand::Renew(args) => renew(args),
+        StorageCommand::Rotate(args) => rotate::run(args),
         StorageCommand::List(args) => {
             let all = AdminClient::of(&args.at)?.call(GetStorage)?;
             if args.json {
@@ -134,7 +153,7 @@ pub(super) fn named(client: &AdminClient, name: &str) -> Result<StorageView, Fai
 
 fn mount_of(args: &AddArgs) -> Result<StorageMount, Failure> {
     let text = |path: &Path| PathBuf::from_iter(path.components()).display().to_string();
-    let RenewArgs { name, ceph, .. } = &args.storage;
+    let StorageArgs { name, ceph, .. } = &args.storage;
     let mut mount = StorageMount {
         cephfs: args.cephfs.clone(),
         path: text(&args.path),
@@ -158,10 +177,11 @@ fn mount_of(args: &AddArgs) -> Result<StorageMount, Failure> {
     Ok(mount)
 }
 
-fn print_commands(args: &AddArgs) -> Result<(), Failure> {
-    let RenewArgs { look, name, .. } = &args.storage;
-    let cluster = AdminClient::of(&look.at)?.call(GetCaller)?.net_name;
-    let commands = ceph::commands(&ceph::users(&cluster, name, &mount_of(args)?));
+fn print_commands<'a>(
+    look: &LookArgs,
+    users: impl IntoIterator<Item = &'a User>,
+) -> Result<(), Failure> {
+    let commands = users::commands(users);
     if look.json {
         return say_json(&commands);
     }
@@ -172,18 +192,38 @@ fn print_commands(args: &AddArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn add_and_show(args: &RenewArgs, mount: StorageMount) -> Result<(), Failure> {
-    let view = add(
-        &AdminClient::patient(&args.look.at)?,
-        &args.name,
-        mount,
-        &args.ceph,
-    )?;
-    match args.look.json {
-        true => say_json(&view)?,
-        false => show(&view),
+fn renew(RenewArgs { storage, monitors }: &RenewArgs) -> Result<(), Failure> {
+    let client = AdminClient::patient(&storage.look.at)?;
+    let StorageView { name, mount, .. } = named(&client, &storage.name)?;
+    let Some(monitors) = monitors.clone() else {
+        return add_and_show(storage, mount, false);
+    };
+    let request = StorageMonitors { name, monitors };
+    client.call(PostStorageMonitors(&request))?;
+    let progress = spinner();
+    let views = wait_for_mounts(&client, Some(&request.name), MOUNT_MAX, &progress)?;
+    progress.finish_and_clear();
+    views
+        .iter()
+        .try_for_each(|view| show_checked(&storage.look, view))
+}
+
+fn add_and_show(args: &StorageArgs, mount: StorageMount, replaces: bool) -> Result<(), Failure> {
+    let client = AdminClient::patient(&args.look.at)?;
+    let plan = Plan::new(&client, &args.name, mount, &args.ceph, replaces)?;
+    if args.ceph.print_commands {
+        return print_commands(&args.look, [&plan.mount_user(), &plan.fence]);
     }
-    check_mounted(&view)
+    show_checked(&args.look, &plan.carry_out(&client)?)?;
+    args.ceph.tune()
+}
+
+fn show_checked(look: &LookArgs, view: &StorageView) -> Result<(), Failure> {
+    match look.json {
+        true => say_json(view)?,
+        false => show(view),
+    }
+    check_mounted(view)
 }
 
 /// Adds or renews a storage, and waits until each node has tried to mount it.
@@ -193,54 +233,159 @@ pub(super) fn add(
     mount: StorageMount,
     ceph: &CephArgs,
 ) -> Result<StorageView, Failure> {
-    mount
-        .check(name)
-        .map_err(|wrong| Failure::new(DATA, wrong))?;
-    let old = client
-        .call(GetStorage)?
-        .into_iter()
-        .find(|it| it.name.eq_ignore_ascii_case(name));
-    // The key of a mount that is in use must keep its capabilities.
-    if old.as_ref().is_some_and(|old| {
+    Plan::new(client, name, mount, ceph, false)?.carry_out(client)
+}
+
+/// A storage with the users that it will get. Nothing is changed yet.
+struct Plan<'a> {
+    ceph: &'a CephArgs,
+    name: String,
+    mount: StorageMount,
+    replaces: bool,
+    user_name: String,
+    namespaces: Namespaces,
+    fence: User,
+}
+
+impl<'a> Plan<'a> {
+    fn new(
+        client: &AdminClient,
+        name: &str,
+        mount: StorageMount,
+        ceph: &'a CephArgs,
+        replaces: bool,
+    ) -> Result<Self, Failure> {
         mount
-            != StorageMount {
-                data_pool: mount.data_pool.clone(),
-                ..old.mount.clone()
-            }
-    }) {
-        return Err(Failure::new(
-            DATA,
-            format!(
-                "storage {name} exists with another file system, path, mount point or client: remove it first, or choose another name"
-            ),
-        ));
-    }
-    let name = old.as_ref().map_or(name, |old| &old.name);
-    let progress = indicatif::ProgressBar::new_spinner().with_message("preparing the keys");
-    progress.enable_steady_tick(POLL_PAUSE);
-    let users = ceph::users(&client.call(GetCaller)?.net_name, name, &mount);
-    client.call(PostStorage(&ceph.request(name, mount, users)?))?;
-    progress.set_message("mounting it on the nodes");
-    let began = Instant::now();
-    loop {
-        let view = named(client, name)?;
-        let is_pending = |state: &MountState| match state {
-            MountState::Mounting => began.elapsed() < MOUNT_MAX,
-            MountState::Failed(_) | MountState::Unknown(_) => began.elapsed() < FAILURE_MIN,
-            MountState::Mounted | MountState::External => false,
+            .check(name)
+            .map_err(|wrong| Failure::new(DATA, wrong))?;
+        let all = client.call(GetStorage)?;
+        let old = all.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+        let name = old.map_or(name, |old| &old.name).to_owned();
+        let old = old.filter(|_| !replaces);
+        let differs = |old: &StorageView| {
+            let data_pool = mount.data_pool.clone();
+            mount
+                != StorageMount {
+                    data_pool,
+                    ..old.mount.clone()
+                }
         };
-        if !view.nodes.values().any(is_pending) {
-            return Ok(view);
+        // The key of a mount that is in use must keep its capabilities.
+        if old.is_some_and(differs) {
+            let message = format!(
+                "storage {name} exists with another file system, path, mount point or client: use --replace, or choose another name"
+            );
+            return Err(Failure::new(DATA, message));
         }
+        let names = Names::of(&client.call(GetStatus)?, &all);
+        let names = if replaces { names.next() } else { names };
+        let with_fence = all
+            .first()
+            .filter(|it| !replaces && !it.fence_user.is_empty());
+        let fence = with_fence.map_or_else(|| names.of_fence(), |it| it.fence_user.clone());
+        let mut namespaces = Namespaces::named(ceph, &mount, old)?;
+        if old.is_some() {
+            // A storage whose key is broken may not answer. It is asked again after the repair.
+            drop(namespaces.complete(client, &name));
+        }
+        Ok(Self {
+            user_name: old.map_or_else(|| names.of_mounts(&name), |old| old.user.clone()),
+            fence: rights::fence_user(ceph, fence, with_fence)?,
+            ceph,
+            name,
+            mount,
+            replaces,
+            namespaces,
+        })
+    }
+
+    fn mount_user(&self) -> User {
+        self.namespaces
+            .user(self.ceph, self.user_name.clone(), &self.mount)
+    }
+
+    fn carry_out(mut self, client: &AdminClient) -> Result<StorageView, Failure> {
+        let progress = spinner();
+        let request = StorageAdd {
+            replace: self.replaces,
+            ..self.ceph.request(
+                &self.name,
+                self.mount.clone(),
+                &self.mount_user(),
+                &self.fence,
+            )?
+        };
+        client.call(PostStorage(&request))?;
+        wait_for_mounts(client, Some(&self.name), MOUNT_MAX, &progress)?;
+        let view = named(client, &self.name)?;
+        if view
+            .nodes
+            .values()
+            .any(|state| *state == MountState::Mounted)
+        {
+            self.limit_key(client)?;
+        }
+        Ok(view)
+    }
+
+    fn limit_key(&mut self, client: &AdminClient) -> Result<(), Failure> {
+        if self.namespaces.is_complete {
+            return Ok(());
+        }
+        let granted = self.mount_user().capabilities;
+        self.namespaces.complete(client, &self.name)?;
+        let user = self.mount_user();
+        if self.ceph.is_administrator() {
+            self.ceph.key(&user)?;
+        } else if user.capabilities != granted {
+            warn(&format!(
+                "the storage uses the RADOS namespaces {:?}: if its key lacks one, run `holdfast storage rotate --print-commands`",
+                self.namespaces.names
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn spinner() -> ProgressBar {
+    let progress = ProgressBar::new_spinner().with_message("preparing the keys");
+    progress.enable_steady_tick(POLL_PAUSE);
+    progress
+}
+
+/// Waits until each node has tried to mount one storage, or all of them, with the present keys.
+fn wait_for_mounts(
+    client: &AdminClient,
+    only: Option<&str>,
+    limit: Duration,
+    progress: &ProgressBar,
+) -> Result<Vec<StorageView>, Failure> {
+    let began = Instant::now();
+    let is_pending = |(_, state): &(&String, &MountState)| match state {
+        MountState::Mounting | MountState::Outdated(_) => began.elapsed() < limit,
+        MountState::Failed(_) | MountState::Unknown(_) => began.elapsed() < FAILURE_MIN,
+        MountState::Mounted | MountState::External => false,
+    };
+    loop {
+        let mut views = client.call(GetStorage)?;
+        views.retain(|it| only.is_none_or(|name| it.name == name));
+        let pending = views.iter().flat_map(|it| &it.nodes).filter(is_pending);
+        let lines = Vec::from_iter(pending.map(|(node, state)| format!("{node}: {state}")));
+        if lines.is_empty() {
+            return Ok(views);
+        }
+        progress.set_message(lines.join("\n  "));
         std::thread::sleep(POLL_PAUSE);
     }
 }
 
 pub(super) fn check_mounted(view: &StorageView) -> Result<(), Failure> {
-    let failed = view
-        .nodes
-        .iter()
-        .find(|(_, state)| !matches!(state, MountState::Mounted | MountState::External));
+    let failed = view.nodes.iter().find(|(_, state)| {
+        !matches!(
+            state,
+            MountState::Mounted | MountState::External | MountState::Outdated(_)
+        )
+    });
     failed.map_or(Ok(()), |(node, state)| {
         let name = &view.name;
         Err(Failure::new(UNAVAILABLE, format!("storage {name} is recorded, but not mounted at {node} ({state}). The nodes keep trying; `holdfast storage remove {name}` stops that")))
