@@ -42,6 +42,7 @@ signal_osd() { kill "-$1" "$(cat "$C/run/osd.1.pid")"; }
 . "$here/ceph_faults.sh"
 . "$here/ceph_journal.sh"
 . "$here/ceph_guest.sh"
+. "$here/ceph_life.sh"
 
 # Creates an OSD in the background.
 add_osd() {

@@ -8,7 +8,8 @@ break_mtu() { drop_packets "$1" -m length --length 1400:65535; }
 repair_network() { at "$1" 'iptables -F'; }
 
 # Gives the fence's key these capabilities at the monitors.
-fence_may() { ceph auth caps "client.holdfast-fence$(! is_managed || echo .files)" mon "$1" mds 'allow *'; }
+fence_may() { ceph auth caps "client.$(fence_user)" mon "$1" mds 'allow * fsname=none'; }
+fence_user() { ceph auth ls 2>/dev/null | sed -n 's/^client\.\(holdfast-fence.*\)/\1/p'; }
 break_fence() {
   local n
   fence_may 'allow r'

@@ -54,7 +54,7 @@ check_acls() {
   reads 3 4002 ACCESS_DENIED
   # The node's note of its own mount, as 0.5.0 writes it.
   restart_node "id=\$(getfattr --absolute-names --only-values -n ceph.client_id $MOUNT | tr -dc 0-9) &&
-    sed -i -E \"s/^[0-9]+/\$id/; s/ acl\$//\" $note"
+    sed -i -E \"s/^[0-9]+/\$id/\" $note && rm ${note%.*}.options"
   await "new mount at node 3" reads 3 4001 content
   await "node 3" serves 3
 }

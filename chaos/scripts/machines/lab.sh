@@ -12,6 +12,7 @@
 #   kill-mds | start-mds | mds-active-at | pause | unpause | stop-osd | continue-osd   the faults of Ceph
 #   cut-osd N | break-mtu N | repair-network N | stop-mount N | continue-mount N | break-fence | repair-fence
 #   clear-blocklist N | restart-site | ceph ARGUMENTS...   see ceph_faults.sh
+#   rotate-keys | cut-site-power | host-mds N   see ceph_life.sh
 #   make-shrunk-file | second-fault | await-journal | await-merges | compare-freshly   see ceph_journal.sh
 #   lengthen-recovery-queue | deny-journal | end-recovery-queue   the same
 #   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image   see ceph_guest.sh
@@ -235,6 +236,7 @@ case $verb in
   stop-osd) signal_osd STOP ;;
   continue-osd) signal_osd CONT ;;
   cut-osd | break-mtu | repair-network | break-fence | repair-fence | restore-fence | clear-blocklist | restart-site | ceph) "${verb//-/_}" "$@" ;;
+  rotate-keys | cut-site-power | host-mds) "${verb//-/_}" "$@" ;;
   make-shrunk-file | second-fault | await-journal | await-merges | compare-freshly) "${verb//-/_}" "$@" ;;
   lengthen-recovery-queue | deny-journal | end-recovery-queue) "${verb//-/_}" "$@" ;;
   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image) "${verb//-/_}" "$@" ;;

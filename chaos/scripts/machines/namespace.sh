@@ -16,6 +16,7 @@ power_on() {
   setsid -f unshare --net --mount --pid --fork --propagation private bash -ec '
     read -r pid _ </proc/self/stat
     mount -t proc proc /proc
+    cat /proc/sys/kernel/random/uuid >"$0/boot_id" && mount --bind "$0/boot_id" /proc/sys/kernel/random/boot_id
     mount -t overlay -o "lowerdir=/etc,upperdir=$0/etc,workdir=$0/work" etc /etc
     mount --bind "$0/lib" /var/lib
     for place in /run /srv /var/log; do mount -t tmpfs tmpfs $place; done

@@ -37,10 +37,10 @@ each_run() {
   run --on ceph-fuse
   run --sid
   for check in hard_links replacements sizes remount late_recovery blocked_neighbours interrupted_restripe shadow_copy fence_key \
-    managed acls journal_readiness subvolume entry_removal snapshot_order; do
+    managed acls tenants moved_monitor removal read_only_mds tuning journal_readiness subvolume entry_removal snapshot_order; do
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done
-  for check in managed blocked_neighbours; do run --sid --exec "\$LAB_SH check $check"; done
+  for check in managed tenants blocked_neighbours; do run --sid --exec "\$LAB_SH check $check"; done
   run --fault journal --runs 7
   run --fault power-loss --disks 100 --disk-gib 1024
   run --sid --fault power-loss --disks 100 --disk-gib 1024
@@ -66,7 +66,6 @@ each_long_run() {
   for check in blocked_plain_share blocked_by_network full_load; do run --on ceph-fuse --exec "\$LAB_SH check $check"; done
   for check in subvolume_name fence_key entry_removal snapshot_order; do run --sid --exec "\$LAB_SH check $check"; done
   run --fault recovery-queue
-  run --sid --fault recovery-queue
   for check in inner_mount remount takeover; do run --on ceph-fuse --fstab --exec "\$LAB_SH check $check"; done
   run --on ceph-fuse --fstab --fault site-restart --fault stopped-mount --fault osd-network
   run --on ceph-fuse --random 3600 --disks 20

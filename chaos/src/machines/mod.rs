@@ -79,6 +79,12 @@ pub enum Fault {
     FenceKey,
     /// All machines are shut down, and boot long before Ceph is back
     SiteRestart,
+    /// All machines lose power, and boot at once
+    SitePowerLoss,
+    /// The machine loses power while it runs the active MDS
+    MdsMachine,
+    /// The keys are rotated, and then a monitor and an OSD restart
+    Rotation,
     /// No fault: files meet a quota, the size of a second pool, and the largest file size
     Space,
     /// The machine loses power, and a second fault hits the failover journal
@@ -95,7 +101,12 @@ impl Fault {
     const fn hits_all(self) -> bool {
         matches!(
             self,
-            Self::Switch | Self::ServerRestart | Self::SlowOsd | Self::SiteRestart
+            Self::Switch
+                | Self::ServerRestart
+                | Self::SlowOsd
+                | Self::SiteRestart
+                | Self::SitePowerLoss
+                | Self::Rotation
         )
     }
 
@@ -104,7 +115,7 @@ impl Fault {
         !self.hits_all()
             && !matches!(
                 self,
-                Self::PowerLossWithMds | Self::PowerLossInPause | Self::FenceKey
+                Self::PowerLossWithMds | Self::MdsMachine | Self::PowerLossInPause | Self::FenceKey
             )
     }
 
@@ -116,7 +127,7 @@ impl Fault {
             }
             Self::TwoNodes => !args.default_options,
             Self::Guest | Self::RecoveryQueue => false,
-            Self::Journal => {
+            Self::Journal | Self::SitePowerLoss | Self::MdsMachine | Self::Rotation => {
                 args.has_journals() && args.package.is_none() && !args.on.is_emulated()
             }
             Self::CrashWithMount => !args.on.is_emulated(),

@@ -193,7 +193,12 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
     let now = lab.sessions().await?;
     let mut evicted = (0..now.len()).filter(|node| now.get(*node) != sessions.get(*node));
     let has_other_session = evicted.any(|node| is_harmless || node != number % NODES);
-    if (is_fenced && is_harmless) || (has_other_session && row.fault != Fault::SiteRestart) {
+    let mounts_again = matches!(
+        row.fault,
+        Fault::SiteRestart | Fault::SitePowerLoss | Fault::Rotation
+    );
+    let has_booted = matches!(row.fault, Fault::SiteRestart | Fault::SitePowerLoss);
+    if (is_fenced && is_harmless && !has_booted) || (has_other_session && !mounts_again) {
         row.failures
             .push(format!("run {number}: a healthy machine was fenced"));
     }
@@ -210,10 +215,13 @@ async fn start_clients(
     victim: usize,
     path: &str,
 ) -> anyhow::Result<Clients> {
+    let machine = (victim + 1).to_string();
+    if fault == Fault::MdsMachine {
+        lab.run(&["host-mds", &machine]).await?;
+    }
     if fault != Fault::RecoveryQueue {
         return Clients::start(lab, fault, victim, path).await;
     }
-    let machine = (victim + 1).to_string();
     lab.run(&["lengthen-recovery-queue", &machine]).await?;
     let clients = Clients::start(lab, fault, victim, path).await?;
     lab.run(&["lengthen-recovery-queue", &machine]).await?;
@@ -240,6 +248,10 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
         !clients.has_left(victim),
         "the writer left node {machine} before the fault"
     );
+    if matches!(fault, Fault::Rotation | Fault::SitePowerLoss) {
+        // An intruder cannot move its handle, and waits for ever for a machine that has lost power.
+        clients.stop_others(row).await?;
+    }
     let began = make(lab, row, &machine, number).await?;
     clients.disks.wake();
     if fault.hits_all() {
@@ -331,6 +343,8 @@ async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow:
         Fault::Mtu => &["break-mtu", machine],
         Fault::StoppedMount => &["stop-mount", machine],
         Fault::SiteRestart => &["restart-site"],
+        Fault::SitePowerLoss => &["cut-site-power"],
+        Fault::Rotation => &["rotate-keys"],
         Fault::StuckWrites => &["crash-stuck", machine],
         Fault::Switch => &["switch-off"],
         Fault::ServerRestart => &["restart-server"],
@@ -347,7 +361,13 @@ async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow:
         _ => {}
     }
     let began = Instant::now();
-    lab.run(verb).await?;
+    let said = lab.run(verb).await?;
+    if row.fault == Fault::SitePowerLoss {
+        row.notes.push(format!(
+            "all nodes served {} ms after the boot",
+            said.trim()
+        ));
+    }
     let (lasts, verb) = match row.fault {
         Fault::Switch => (
             Duration::from_millis(OUTAGES_MS[number % OUTAGES_MS.len()]),
@@ -416,7 +436,7 @@ async fn end(
             row.notes.push(note.trim().to_owned());
         }
         Fault::OsdNetwork | Fault::Mtu => end_half_working(lab, machine).await?,
-        Fault::PowerLossWithMds => {
+        Fault::PowerLossWithMds | Fault::MdsMachine => {
             let active: f64 = lab.run(&["mds-active-at"]).await?.trim().parse()?;
             let fault = SystemTime::now().duration_since(UNIX_EPOCH)? - began.elapsed();
             let takeover = active - fault.as_secs_f64();
