@@ -33,10 +33,10 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::AssumeDead => 33,
         Bug::LockReplay => 36,
         Bug::Consent => 40,
-        Bug::Barrier => 106,
         Bug::Cache => 126,
         // Seeds with the features Leaving, Staying, SlowStorage and Persistent show it soonest.
-        Bug::ReplayWaits => 2545,
+        Bug::ReplayWaits => 57,
+        Bug::Barrier => 1715,
     }
 }
 
