@@ -140,6 +140,14 @@ impl Clients {
         wait(PATIENCE, is_done).await.context("the takeover")
     }
 
+    /// An intruder cannot move its handle, and waits for ever for a machine that has lost power.
+    async fn prepare_for(&mut self, row: &mut Row) -> anyhow::Result<()> {
+        match row.fault {
+            Fault::Rotation | Fault::SitePowerLoss => self.stop_others(row).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Stops intruders and bystanders, and notes what they have seen.
     async fn stop_others(&mut self, row: &mut Row) -> anyhow::Result<()> {
         self.stop.cancel();
@@ -248,10 +256,7 @@ async fn under_clients(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resul
         !clients.has_left(victim),
         "the writer left node {machine} before the fault"
     );
-    if matches!(fault, Fault::Rotation | Fault::SitePowerLoss) {
-        // An intruder cannot move its handle, and waits for ever for a machine that has lost power.
-        clients.stop_others(row).await?;
-    }
+    clients.prepare_for(row).await?;
     let began = make(lab, row, &machine, number).await?;
     clients.disks.wake();
     if fault.hits_all() {
