@@ -2,7 +2,7 @@
 
 Prints one line for each round, so that the caller sees progress.
 """
-import ctypes, errno, fcntl, itertools, mmap, os, sqlite3, sys, time
+import ctypes, errno, fcntl, itertools, mmap, os, signal, sqlite3, sys, time
 
 BLOCK = 4096
 program, folder, stop = sys.argv[1:]
@@ -87,6 +87,22 @@ def fsyncs():
             file.write(os.urandom(16 * BLOCK))
             file.flush()
             os.fsync(file.fileno())
+
+
+def signals():
+    """A database's log writer, which gets signals while it syncs."""
+    signal.signal(signal.SIGALRM, lambda *_: None)
+    signal.setitimer(signal.ITIMER_REAL, 0.1, 0.1)
+    file, other = (os.open("log", os.O_RDWR | os.O_CREAT) for _ in range(2))
+    for number in rounds():
+        block = os.urandom(BLOCK)
+        assert os.pwrite(file, block, number % 100 * BLOCK) == BLOCK
+        os.fdatasync(file)
+        # A failed write-back is reported once for each descriptor.
+        os.fdatasync(other)
+        assert os.pread(file, BLOCK, number % 100 * BLOCK) == block
+        time.sleep(0.3)
+    signal.setitimer(signal.ITIMER_REAL, 0)
 
 
 globals()[program]()

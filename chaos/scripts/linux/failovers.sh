@@ -60,7 +60,7 @@ check_witness() {
 # `run_programs CHECK SERVER`: the guest's one slow processor runs a group of programs at a time.
 run_programs() {
   local group
-  for group in ${HOLDFAST_LINUX_PROGRAMS:-postgres,qcow2 calls,locks,sqlite git,rsync}; do run_group "$@" "${group//,/ }"; done
+  for group in ${HOLDFAST_LINUX_PROGRAMS:-postgres,qcow2 calls,locks,sqlite,signals git,rsync}; do run_group "$@" "${group//,/ }"; done
 }
 
 # Each program gets a share, because the kernel moves only one mount of a share.
@@ -110,7 +110,7 @@ check_lost_handles() {
   while read -r name path; do
     [ -f "$shares/$name/$path" ] || continue
     printf '%-10s %s\n' "$1" "$name: a handle of $path has timed out"
-    [[ ! $name =~ ^(qcow2|calls|locks)$ ]] || return
+    [[ ! $name =~ ^(qcow2|calls|locks|signals)$ ]] || return
   done < <(sed -nE "s/.*persistent=true.* has lost (.*) on $1-(${names// /|}): .*/\2 \1/p" "$work"/?.log | tr -s '\\' / | sort -u)
   at 1 failovers --acknowledge >/dev/null
 }

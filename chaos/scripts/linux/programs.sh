@@ -11,11 +11,12 @@ python() { /usr/bin/python3 "$here/calls.py" "$1" "$PWD" /run/stop; }
 
 run_calls() { mount_with && python calls; }
 run_locks() { mount_with && python locks; }
+run_signals() { mount_with cache=none && python signals; }
 run_sqlite() { mount_with nobrl && python sqlite; }
 
 run_postgres() {
   local bin=(setpriv --reuid postgres --regid postgres --clear-groups env PGHOST=/var/tmp "PATH=$(echo /usr/lib/postgresql/*/bin)")
-  mount_with uid=postgres,gid=postgres,dir_mode=0700,file_mode=0600
+  mount_with cache=none,uid=postgres,gid=postgres,dir_mode=0700,file_mode=0600
   "${bin[@]}" pg_ctl start -s -t 900 -D . -l /var/tmp/postgres.log -o '-k /var/tmp -h "" -c dynamic_shared_memory_type=sysv'
   "${bin[@]}" pgbench -n -c 2 -T 100000 -P 1 postgres 2>&1 | grep --line-buffered -v ' 0.0 tps' &
   until [ -e /run/stop ]; do
