@@ -96,7 +96,7 @@ def signals():
     file, other = (os.open("log", os.O_RDWR | os.O_CREAT) for _ in range(2))
     for number in rounds():
         block = os.urandom(BLOCK)
-        assert os.pwrite(file, block, number % 100 * BLOCK) == BLOCK
+        assert repeated(os.pwrite, file, block, number % 100 * BLOCK) == BLOCK
         os.fdatasync(file)
         # A failed write-back is reported once for each descriptor.
         os.fdatasync(other)
