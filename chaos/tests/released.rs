@@ -404,7 +404,7 @@ async fn an_old_cluster_only_removes_its_absent_node(released: &Released) {
     assert!(says(&["node", "confirm-dead", "3", "--yes"], "\"done\""));
     assert!(says(&["node", "remove", "3"], "\"done\""));
     // `--wait` would also wait for the shares, whose directories are not here.
-    says(&["status"], "\"serving\": true");
+    says(&["status"], "\"serving\":true");
     let status = released.ask(&["status"]);
     assert_eq!(status["level"], status["newest_level"]);
     released.ask(&add);

@@ -256,6 +256,7 @@ pub struct StorageFacts {
     /// Why it could not mount CephFS, by mount point.
     pub mount_failures: BTreeMap<String, String>,
     /// Why a mount must be replaced, and what that waits for, by mount point.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outdated_mounts: BTreeMap<String, String>,
     /// The file of the oldest request that hangs, by share.
     pub stalled_files: BTreeMap<String, String>,

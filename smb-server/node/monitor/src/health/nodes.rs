@@ -120,7 +120,8 @@ fn state(facts: &Facts<'_>, node: &Node) -> Option<Finding> {
                 true => format!("{name} is down, and will start drained"),
                 false => format!("{name} is down"),
             },
-            remedy.unwrap_or_else(|| {
+            // Its own report may be too long to pass the link that has stalled it.
+            stall(facts, id).or(remedy).unwrap_or_else(|| {
                 "its process is running: `holdfast status` on that node shows why it is out of \
                  service"
                     .to_owned()
@@ -140,6 +141,11 @@ fn state(facts: &Facts<'_>, node: &Node) -> Option<Finding> {
     Some(finding.at(id.0))
 }
 
+fn stall(facts: &Facts<'_>, id: NodeId) -> Option<String> {
+    let because = facts.quorum.stalled.get(&id)?;
+    Some(format!("replication has stalled: {because}"))
+}
+
 fn not_started(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |id: &NodeId| {
         let address = &facts.own.raft.members.get(&id.0)?.address;
@@ -154,8 +160,7 @@ fn not_started(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn not_serving(facts: &Facts<'_>, node: &NodeCondition) -> Option<Finding> {
     let id = NodeId(node.node);
-    let stalled = facts.quorum.stalled.get(&id);
-    let stalled = stalled.map(|because| format!("replication has stalled: {because}"));
+    let stalled = stall(facts, id);
     let known = node.machine.iter().flat_map(|machine| &machine.hindrances);
     let mut reasons: Vec<String> = known.cloned().collect();
     if reasons.is_empty() {
