@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use persistence_model::NodeId;
+use raftstore::Silences;
 
 use crate::peer::rpc::{Answer, Call};
 use crate::replica::local_node::LocalNode;
@@ -16,6 +17,14 @@ pub(super) struct Survey {
     pub(super) answered: BTreeSet<u64>,
     /// No lease of any other node has begun in so long.
     pub(super) silence: Duration,
+}
+
+impl Survey {
+    fn of(reports: &BTreeMap<u64, Silences>) -> Option<Self> {
+        let answered: BTreeSet<u64> = reports.keys().copied().collect();
+        let silence = reports.values().map(|it| it.of_all_but(&answered)).min()?;
+        Some(Self { answered, silence })
+    }
 }
 
 /// Must be called after this node has taken authority. None: no majority has answered.
@@ -30,9 +39,8 @@ pub(super) async fn survey(node: &LocalNode, limit: Duration) -> Option<Survey> 
     let answers = join_all(others.filter(|id| *id != node.id.0).map(ask)).await;
     let mut reports: BTreeMap<_, _> = answers.into_iter().flatten().collect();
     reports.insert(node.id.0, node.raft.silences());
-    let answered: BTreeSet<u64> = reports.keys().copied().collect();
-    let silence = reports.values().map(|it| it.of_all_but(&answered)).min()?;
-    node.raft
-        .is_quorum(&answered)
-        .then_some(Survey { answered, silence })
+    Survey::of(&reports).filter(|it| node.raft.is_quorum(&it.answered))
 }
+
+#[cfg(test)]
+mod simulation;

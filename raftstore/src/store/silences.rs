@@ -41,6 +41,15 @@ pub struct Silences {
 }
 
 impl Silences {
+    /// The report of a node that has run for `running_ms`.
+    #[must_use]
+    pub const fn new(running_ms: u64, of_nodes_ms: BTreeMap<u64, u64>) -> Self {
+        Self {
+            running_ms,
+            of_nodes_ms,
+        }
+    }
+
     /// For how long all nodes but these have been silent.
     #[must_use]
     pub fn of_all_but(&self, nodes: &BTreeSet<u64>) -> Duration {
@@ -59,10 +68,8 @@ impl RaftStore {
         let heard = &self.core.last_heard;
         let ms = |at: &Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or_default();
         let of_nodes = heard.of_nodes.lock();
-        Silences {
-            running_ms: ms(&heard.started),
-            of_nodes_ms: of_nodes.iter().map(|(id, at)| (*id, ms(at))).collect(),
-        }
+        let of_nodes_ms = of_nodes.iter().map(|(id, at)| (*id, ms(at))).collect();
+        Silences::new(ms(&heard.started), of_nodes_ms)
     }
 
     /// Tells whether these nodes are a majority of the voters, on both sides of a change.
