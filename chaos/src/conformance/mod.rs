@@ -69,6 +69,10 @@ const CLOSED_SHARE_TESTS: &str = "smb2.ioctl.bug14788.";
 const OWN_NETWORK: &str = "HOLDFAST_CONFORMANCE_OWN_NETWORK";
 /// Where the suite finds the program that blocks them.
 const IPTABLES: &str = "/usr/sbin/iptables";
+/// A test may block a channel while its acknowledgement of the last response is delayed. TCP then
+/// keeps a break behind that response, and the test misses it.
+const QUICK_ACKS: &str = "for to in 127.0.0.0/8 127.0.0.1; do \
+    ip route change local $to dev lo table local proto kernel scope host src 127.0.0.1 quickack 1; done";
 
 /// How a test ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,7 +133,7 @@ pub fn own_network() {
         && let Ok(own) = std::env::current_exe()
     {
         let error = Namespaces::Network
-            .command("")
+            .command(QUICK_ACKS)
             .arg(own)
             .args(std::env::args_os().skip(1))
             .env(OWN_NETWORK, "1")
