@@ -25,6 +25,8 @@ make_shrunk_file() {
 # The phases of a file's journal that machine N has logged: N PATH
 phases() { grep -w -- "${2##*/}" "$LAB/m$1/lib/node.log" | grep -oE 'served|merging|merged'; }
 
+lost_osds() { grep -c 'cannot reach an OSD' "$LAB/m$1/lib/node.log" || true; }
+
 # Waits until machine N has merged a journal of a file, which it must have: N PATH
 await_journal() {
   is_merged() { [ "$(phases "$@" | tail -n 1)" = merged ]; }
@@ -45,7 +47,7 @@ reads_no_old_data() {
 # Waits until machine N has logged a phase of a file's journal, and then for a delay. Makes a fault, ends it, and prints
 # the phase that it has hit: N PATH PHASE SECONDS FAULT
 second_fault() {
-  local n=$1 end=$((SECONDS + 120)) each reader
+  local n=$1 end=$((SECONDS + 120)) each reader before
   phases "$1" "$2" >/dev/null || { echo "lab: $2 has got no journal" >&2; return 1; }
   until [[ $(phases "$1" "$2") == *"$3"* ]]; do ((SECONDS < end)) && sleep 0.03 || return; done
   sleep "$4"
@@ -55,6 +57,7 @@ second_fault() {
     crash) crash "$n" ;;
     freeze) unplug "$n" && freeze "$n" ;;
     restart-server) kill_mds ;;
+    cut-osd) before=$(lost_osds "$n") && cut_osd "$n" ;;
   esac
   phases "$1" "$2" | tail -n 1
   case $5 in
@@ -71,6 +74,10 @@ second_fault() {
     freeze) sleep 6 && thaw "$n" && plug "$n" ;;
     drain) await "drain" at "$n" "holdfast node drain $n" && await "undrain" at "$n" "holdfast node undrain $n" ;;
     restart-server) start_mds ;;
+    cut-osd)
+      is_evicted() { (($(lost_osds "$n") > before)); }
+      await "eviction of the node" is_evicted && sleep 5 && repair_network "$n"
+      ;;
   esac >&2
   for each in 1 2 3; do start "$each"; done
 }

@@ -30,7 +30,7 @@ const PART_BYTES: u64 = 200_003;
 const START: u64 = (24 << 30) - 1_000_000;
 const DIRECTORIES: [&str; 3] = ["replicated", "namespace", "erasure"];
 /// Verbs of the lab for the machine with the journal.
-const SECOND_FAULTS: [&str; 7] = [
+const SECOND_FAULTS: [&str; 8] = [
     "none",
     "power-off",
     "crash",
@@ -38,6 +38,7 @@ const SECOND_FAULTS: [&str; 7] = [
     "drain",
     "power-off-all",
     "restart-server",
+    "cut-osd",
 ];
 
 struct Disk {

@@ -240,6 +240,12 @@ impl Journal {
         self.served.as_ref().map(|(_, blocked)| blocked.size_max)
     }
 
+    /// Where Ceph stores the journal itself. Blocks.
+    #[must_use]
+    pub fn ceph_layout(&self) -> Option<crate::CephLayout> {
+        crate::CephLayout::of_file(&*self.file().ok()?)
+    }
+
     /// The target's metadata, with its changes. None: it is closed, or only merged.
     #[must_use]
     pub fn metadata(&self) -> Option<Metadata> {

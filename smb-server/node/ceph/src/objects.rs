@@ -29,6 +29,18 @@ pub struct CephObject {
     pub name: String,
 }
 
+impl CephObject {
+    /// The object that holds a byte of a file.
+    #[must_use]
+    pub fn at(layout: &smb_backend::CephLayout, offset: u64) -> Self {
+        Self {
+            pool: layout.pool.clone(),
+            namespace: layout.namespace.clone(),
+            name: layout.object_at(offset),
+        }
+    }
+}
+
 /// A probe in progress. Its process is killed when this is dropped.
 pub struct ObjectProbe {
     _child: Child,

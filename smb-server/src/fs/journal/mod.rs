@@ -18,4 +18,4 @@ pub use decision::decide;
 pub(super) use file::take_user;
 pub use order::{Decision, DecisionError};
 pub(super) use reclaim::for_reclaim;
-pub use upkeep::{progress, run};
+pub use upkeep::{held_on, progress, run};

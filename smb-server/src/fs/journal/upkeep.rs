@@ -135,3 +135,13 @@ pub fn progress(server: &Server) -> Vec<Progress> {
         .map(|it| it.progress())
         .collect()
 }
+
+/// The journals that this node serves or merges on a volume.
+#[must_use]
+pub fn held_on(server: &Server, volume: u64) -> Vec<Arc<smb_backend::journal::Journal>> {
+    let by_file = server.journals.by_file.lock();
+    let on_volume = by_file.iter().filter(|(file, _)| file.volume == volume);
+    on_volume
+        .filter_map(|(_, local)| local.journal.get().cloned())
+        .collect()
+}

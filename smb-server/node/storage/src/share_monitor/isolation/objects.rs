@@ -14,7 +14,7 @@ use holdfast_base::{may_hang, peers};
 use holdfast_ceph::objects::{ANSWER_MAX, CephObject, ProbeObjects};
 use persistence_model::{NodeId, Share, State};
 use smb_backend::CephLayout;
-use smb_server::{Server, state::StalledCall};
+use smb_server::{Server, journal, state::StalledCall};
 use smb_types::AccessMask;
 use tokio::time::sleep;
 
@@ -27,6 +27,10 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(2);
 /// The oldest requests that are probed.
 const CALLS_MAX: usize = 64;
+/// With ten OSD hosts, such a sample misses one of them once in 800 times.
+const SAMPLE_OBJECTS: u64 = 64;
+/// The offsets of a sample lie in different objects with any usual layout.
+const SAMPLE_STEP_BYTES: u64 = 1 << 32;
 
 impl ShareMonitor {
     /// Returns when no local fault was found, or when it has ended.
@@ -39,9 +43,9 @@ impl ShareMonitor {
             self.stalled_calls(server, volume, SLOW_CALL),
             Arc::clone(server),
         );
-        let objects = may_hang::start(move || objects_of(&asked, &calls))
-            .await
-            .unwrap_or_default();
+        let find =
+            move || &objects_of(&asked, &calls) | &sample_for_journals(&asked, volume, &calls);
+        let objects = may_hang::start(find).await.unwrap_or_default();
         if let Some((other, lost)) = self.lost_objects(&share, objects).await
             && !self.stalled_calls(server, volume, SILENCE_MIN).is_empty()
             && self.serves_elsewhere(&share, true).await.is_some()
@@ -65,9 +69,11 @@ impl ShareMonitor {
     fn stalled_calls(&self, server: &Server, volume: u64, age: Duration) -> Vec<StalledCall> {
         let mut calls = server.config.share_ios.stalled_calls(age);
         let volume_of = |state: &State, share| Some(state.share(share)?.settings.volume.id);
-        self.store.with_state(|state| {
-            calls.retain(|call| call.open.is_some() && volume_of(state, call.share) == Some(volume))
-        });
+        // The calls of a merge belong to no handle.
+        let has_journal = !journal::held_on(server, volume).is_empty();
+        calls.retain(|call| call.open.is_some() || has_journal);
+        self.store
+            .with_state(|state| calls.retain(|call| volume_of(state, call.share) == Some(volume)));
         calls.truncate(CALLS_MAX);
         calls
     }
@@ -142,11 +148,24 @@ fn objects_of(server: &Server, calls: &[StalledCall]) -> BTreeSet<CephObject> {
         let offset = call
             .offset
             .unwrap_or_else(|| open.position.load(Ordering::Relaxed).saturating_sub(1));
-        Some(CephObject {
-            pool: layout.pool.clone(),
-            namespace: layout.namespace.clone(),
-            name: layout.object_at(offset),
-        })
+        Some(CephObject::at(layout, offset))
     };
     calls.iter().filter_map(object).collect()
+}
+
+/// With a journal, a call may wait for any object of the journal or of its file. So this names
+/// objects all over their pool, others each time. They need not exist. Blocks.
+fn sample_for_journals(
+    server: &Server,
+    volume: u64,
+    calls: &[StalledCall],
+) -> BTreeSet<CephObject> {
+    let journals = journal::held_on(server, volume);
+    let sample = || {
+        let first = calls.first()?.age.as_secs() * SAMPLE_OBJECTS;
+        let layout = journals.iter().find_map(|it| it.ceph_layout())?;
+        let offsets = (first..first + SAMPLE_OBJECTS).map(|n| n.wrapping_mul(SAMPLE_STEP_BYTES));
+        Some(offsets.map(|at| CephObject::at(&layout, at)).collect())
+    };
+    sample().unwrap_or_default()
 }
