@@ -41,6 +41,8 @@ pub struct ServerConfig {
     /// How long a request waits for its share's file system to take another call before the client
     /// is told to try again.
     pub share_wait: Duration,
+    /// Any request has an interim response after this time, even if its thread is blocked.
+    pub overdue_after: Duration,
     /// The calls into the file systems of shares: the same for all incarnations of a process.
     pub share_ios: Arc<ShareIos>,
     /// A lease or oplock break that a channel has not acknowledged for so long goes out on others.
@@ -75,6 +77,7 @@ impl Default for ServerConfig {
             credits_max: 8192,
             limits: Limits::default(),
             share_wait: Duration::from_secs(10),
+            overdue_after: Duration::from_secs(30),
             share_ios: Arc::default(),
             unauthenticated_timeout: Duration::from_secs(45),
             lease_hold: Duration::from_secs(3),

@@ -7,13 +7,13 @@ use persistence_model::{
     BreakFailure, Class, Command, DisconnectReason, Event, Network, OpenId, OpenState, Outcome,
     SessionId, ShareId,
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     cached_writes, connection_loss,
     fs::deletion,
     metrics as names, notify,
-    send::{breaks, second_break},
+    send::{breaks, overdue, second_break},
     state::{Open, Server},
     store::{EventStream, StoreExt as _},
 };
@@ -28,6 +28,7 @@ pub fn run(server: Arc<Server>, stop: CancellationToken) -> impl Future<Output =
     let mut events = server.store.watch();
     let mut questions = server.pending_breaks.questions();
     async move {
+        let _overdue = AbortOnDropHandle::new(tokio::spawn(overdue::run(Arc::clone(&server))));
         start_due_deletions(&server);
         let mut orphans = BTreeSet::new();
         let mut sweep = tokio::time::interval(ORPHAN_SWEEP);

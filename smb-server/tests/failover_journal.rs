@@ -1,6 +1,7 @@
 //! Handles whose file the storage still recovers.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod queries;
 mod restored;
 
 use std::{

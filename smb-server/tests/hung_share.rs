@@ -4,7 +4,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use crate::rig::{Answer, Client, Rig, open_to_all};
+use crate::rig::{
+    Answer, Client, Rig,
+    machine::{Machine, body, close, plain},
+    open_to_all,
+};
 use persistence_model::Share;
 use smb_backend::{Backend, BackendError, Fault, FaultyBackend, Gate, MemoryBackend, Op};
 use smb_proto::{
@@ -418,4 +422,39 @@ async fn a_client_hears_that_a_long_flush_is_pending() {
     tokio::time::timeout(LONG, flushed_for_long())
         .await
         .expect("nothing else hangs");
+}
+
+// MS-SMB2 3.3.4.2, 3.3.1.2
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_before_and_behind_a_call_that_hangs_get_interim_responses() {
+    for encrypts in [false, true] {
+        let (gate, mut config) = (Gate::default(), ServerConfig::default());
+        config.overdue_after = Duration::from_millis(30);
+        let rig = rig(Op::Write, &gate, config);
+        let mut machine = Machine::new(&rig, 1, "data").await;
+        machine.client.encrypts = encrypts;
+        let compound = vec![
+            (Command::Create, body(|out| plain("file").encode(out))),
+            (
+                Command::Write,
+                body(|out| write(FileId::ALL_ONES).encode(out)),
+            ),
+            (Command::Close, close(FileId::ALL_ONES)),
+        ];
+        let ids = machine.send(compound).await;
+        while machine.pending.len() < ids.len() {
+            machine.listen().await;
+        }
+        gate.open();
+        for id in &ids {
+            let (_, (header, _)) = machine.answer(*id).await;
+            assert_eq!(header.status(), NtStatus::SUCCESS);
+            assert!(
+                header.async_id().is_some() && header.credits > 0,
+                "{header:?}"
+            );
+        }
+        machine.pending.sort_unstable();
+        assert_eq!(machine.pending, ids, "one for each");
+    }
 }

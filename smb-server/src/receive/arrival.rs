@@ -94,7 +94,7 @@ pub(crate) async fn take_in(
         cancel::handle(connection, first, &verified).await;
         return Ok(None);
     }
-    let elements = register(connection, headers)?;
+    let elements = register(connection, headers, decrypted_by.as_ref())?;
     if connection.negotiated().is_none() || elements[0].header.command == Command::Negotiate {
         negotiate::handle(server, connection, &bytes, elements).await?;
         return Ok(None);
@@ -196,6 +196,7 @@ fn split(bytes: &[u8]) -> Result<Vec<(Header, Range<usize>)>, Disconnect> {
 fn register(
     connection: &Connection,
     headers: Vec<(Header, Range<usize>)>,
+    decrypted_by: Option<&Arc<Session>>,
 ) -> Result<Vec<Element>, Disconnect> {
     let multi_credit = connection
         .negotiated()
@@ -214,9 +215,7 @@ fn register(
                 .take(header.message_id, charge)
                 .map_err(|_| Disconnect::because("a message id outside the window"))?;
         }
-        let mut request = Request::new(header.message_id, header.command, &connection.ended);
-        request.session_id = header.session_id;
-        let request = Arc::new(request);
+        let request = Arc::new(Request::received(&header, decrypted_by, &connection.ended));
         connection.add_request(&request);
         elements.push(Element {
             header,

@@ -407,6 +407,9 @@ impl RequestContext {
         self.memory.take_if(|it| it.pool() == Pool::ShortRequests);
         let gone = |_| Refusal::new(NtStatus::CANCELLED, "the connection is gone");
         self.flush_finished().await?;
+        if self.request.is_overdue() {
+            return Ok(());
+        }
         let credits = self.grant_credits();
         let session_id = self
             .session

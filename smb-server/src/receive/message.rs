@@ -307,7 +307,7 @@ fn queue(ctx: &mut RequestContext, response: Response, key: Option<Arc<SigningKe
     let async_id = ctx.request.async_id();
     // MS-SMB2 3.3.1.2
     // The interim response has granted the credits already.
-    let credits = if async_id.is_some() {
+    let credits = if async_id.is_some() && !ctx.request.is_overdue() {
         0
     } else {
         ctx.grant_credits()
@@ -344,6 +344,7 @@ fn queue(ctx: &mut RequestContext, response: Response, key: Option<Arc<SigningKe
         response,
         key,
         is_proof,
+        request: Some(Arc::clone(&ctx.request)),
     });
 }
 

@@ -152,6 +152,7 @@ async fn answer(
             response,
             key: None,
             is_proof: false,
+            request: None,
         }],
         None,
     )?;

@@ -18,5 +18,6 @@ pub(crate) fn interim(request: &Header, session_id: u64, async_id: u64, credits:
         response,
         key: None,
         is_proof: false,
+        request: None,
     }
 }

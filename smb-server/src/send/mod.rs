@@ -5,6 +5,7 @@ pub mod breaks;
 pub mod frame;
 pub mod interim;
 pub mod notification;
+pub(crate) mod overdue;
 pub mod response;
 pub mod seal;
 pub(crate) mod second_break;

@@ -39,6 +39,7 @@ pub async fn notify(
         response: Response::encode(NtStatus::SUCCESS, encode),
         key: None,
         is_proof: false,
+        request: None,
     };
     match frame(connection, vec![outgoing], seal) {
         Ok(mut frame) => {

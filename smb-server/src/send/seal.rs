@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     error::Disconnect,
-    state::{Connection, Session},
+    state::{Connection, Request, Session},
     trace,
 };
 
@@ -29,6 +29,8 @@ pub(crate) struct Outgoing {
     pub(crate) key: Option<Arc<SigningKey>>,
     /// The key signs it in an encrypted frame, too.
     pub(crate) is_proof: bool,
+    /// The request that it ends.
+    pub(crate) request: Option<Arc<Request>>,
 }
 
 /// Makes the frame of one message (a compound if there are several). With `seal` the whole is
@@ -52,7 +54,11 @@ pub(crate) fn frame(
             response,
             key,
             is_proof,
+            request,
         } = element;
+        if let Some(async_id) = request.and_then(|it| it.end_silence()) {
+            header.routing = smb_proto::Routing::Async { async_id };
+        }
         let hash_into = response.hash_into.clone();
         let compression = response.compression.clone().filter(|_| last == 0);
         let mut buffer = response.into_buffer();

@@ -19,6 +19,7 @@ use smb_types::{ClientGuid, Dialect, Guid, Sid};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::request::OVERDUE;
 use super::{
     Transport, memory_budget::Account, outgoing::Outgoing, request::Request,
     sequence_window::SequenceWindow, session::Session,
@@ -225,6 +226,11 @@ impl Connection {
         }
     }
 
+    /// Queues a frame if there is room for it now.
+    pub(crate) fn try_send(&self, frame: Frame) -> bool {
+        self.writer.try_send(frame).is_ok()
+    }
+
     /// Ends the connection.
     pub fn disconnect(&self, why: Disconnect) {
         if !self.ended.is_cancelled() {
@@ -337,7 +343,8 @@ impl Connection {
         if requests.by_async_id.len() >= limit {
             return None;
         }
-        let id = self.next_async_id.fetch_add(1, Ordering::Relaxed);
+        let next = || self.next_async_id.fetch_add(1, Ordering::Relaxed);
+        let id = request.end_silence().unwrap_or_else(next);
         request.set_async_id(id);
         requests.by_async_id.insert(id, Arc::clone(request));
         Some(id)
@@ -363,6 +370,7 @@ impl Connection {
     pub fn find_request(&self, async_id: Option<u64>, message_id: u64) -> Option<Arc<Request>> {
         let requests = self.requests.lock();
         match async_id {
+            Some(id) if id & OVERDUE != 0 => requests.by_message_id.get(&(id ^ OVERDUE)).cloned(),
             Some(id) => requests.by_async_id.get(&id).cloned(),
             None => requests.by_message_id.get(&message_id).cloned(),
         }

@@ -4,6 +4,9 @@
 use std::sync::Arc;
 
 use smb_backend::{BackendFile, Metadata, Result, Security, StreamInfo};
+use smb_types::FileAttributes;
+
+use crate::fs::journal::wait::is_journaled;
 
 /// A file that can only be looked at. All calls block.
 #[derive(Debug, Clone, Copy)]
@@ -43,6 +46,10 @@ impl<'a> FileView<'a> {
     /// # Errors
     /// Those of the file system.
     pub fn reparse_point(self) -> Result<Option<Vec<u8>>> {
+        let has_one = |it: Metadata| it.attributes.contains(FileAttributes::REPARSE_POINT);
+        if is_journaled(&**self.0) && !has_one(self.metadata()?) {
+            return Ok(None);
+        }
         self.0
             .extras()
             .map_or(Ok(None), |extras| extras.reparse_point())
@@ -53,21 +60,26 @@ impl<'a> FileView<'a> {
     /// # Errors
     /// Those of the file system.
     pub fn has_checksums(self) -> Result<bool> {
-        self.0
-            .extras()
+        self.extras_at_hand()
             .map_or(Ok(false), |extras| extras.has_checksums())
     }
 
     /// Whether its backend has reparse points at all.
     #[must_use]
     pub fn has_extras(self) -> bool {
-        self.0.extras().is_some()
+        is_journaled(&**self.0) || self.0.extras().is_some()
     }
 
     /// All and available bytes as seen from here, if the backend tells.
     #[must_use]
     pub fn room(self) -> Option<(u64, u64)> {
-        self.0.extras()?.room().ok()
+        self.extras_at_hand()?.room().ok()
+    }
+
+    /// None while a failover journal serves the file: CephFS has no checksums of files, and the
+    /// share's own free space stands for that of the file.
+    fn extras_at_hand(self) -> Option<&'a dyn smb_backend::FileExtras> {
+        (!is_journaled(&**self.0)).then(|| self.0.extras())?
     }
 
     /// The named streams.

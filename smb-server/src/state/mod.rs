@@ -57,6 +57,7 @@ pub use open::{Open, OpenKind};
 pub use outgoing::Outgoing;
 pub use pipe::Pipe;
 pub use request::Request;
+pub(crate) use request::Unanswered;
 pub use sequence_window::SequenceWindow;
 pub use server::Server;
 pub use session::{Channel, Security, Session, SessionState};

@@ -53,7 +53,7 @@ pub(super) async fn pending_if_slow<R>(
 }
 
 /// Tells whether a handle's calls go to a journal.
-pub(in crate::fs) fn is_journaled(file: &dyn BackendFile) -> bool {
+pub(crate) fn is_journaled(file: &dyn BackendFile) -> bool {
     JournaledFile::of(file).is_some()
 }
 
