@@ -68,9 +68,9 @@ check_tenants() {
   await "ready cluster" expect_text 'failover: ready' at 2 "holdfast status"
 }
 
-# The only monitor is replaced by one at other ports. A machine then boots, and the fence works.
-check_moved_monitor() {
-  local new="[v2:$SERVER:3301,v1:$SERVER:6790]" old
+# Replaces the only monitor by one at these addresses, and waits until the nodes know.
+move_monitor() {
+  local new=$1 old n
   old=$(cat "$C/run/mon.a.pid")
   ceph mon getmap -o "$C/monmap"
   ceph-mon -c "$C/ceph.conf" --mkfs -i b --monmap "$C/monmap" --keyring "$C/keyring" --mon-data "$C/mon.b"
@@ -79,7 +79,47 @@ check_moved_monitor() {
   sed -i "s/^mon_host.*/mon_host = $new/" "$C/ceph.conf"
   ceph mon remove a
   kill -9 "$old" 2>/dev/null || true
-  await "new list" at 2 "grep :3301 /var/lib/holdfast/ceph/shared.conf && ! grep :3300 /var/lib/holdfast/ceph/shared.conf"
+  for n in 1 2 3; do
+    await "new list" at "$n" "grep :3301 /var/lib/holdfast/ceph/shared.conf && ! grep :3300 /var/lib/holdfast/ceph/shared.conf"
+  done
+}
+moved_addresses() { echo "[v2:$SERVER:3301,v1:$SERVER:6790]"; }
+
+# What an operator does over the years, on installed machines.
+life() {
+  local n
+  tar -c -C "$C/admin" . | at 1 "tar -x --no-overwrite-dir"
+  echo "life: new keys; a monitor and an OSD restart"
+  ADMIN_KEY='--ceph-conf ceph.conf --admin-keyring ceph.client.admin.keyring' rotate_keys
+  at 1 "rm ceph.conf ceph.client.admin.keyring"
+  echo "life: the MDS restarts, and the monitor moves"
+  restart_server
+  move_monitor "$(moved_addresses)"
+  all_serve
+  echo "life: a node is removed and purged"
+  at 1 "holdfast node drain 3 && holdfast node remove 3"
+  at 3 "apt-get purge -y -qq holdfast"
+  await "unmount" at 3 "! grep $MOUNT /proc/mounts && ! pidof ceph-fuse && ! ls /var/lib/holdfast/ceph/*"
+  echo "life: the cluster is restored"
+  at 2 "systemctl stop holdfast" &
+  at 1 "systemctl stop holdfast"
+  wait $!
+  at 1 'holdfast store backup /var/lib/holdfast --to /var/backups/last
+    mv /var/lib/holdfast /var/lib/holdfast.old; holdfast restore --from /var/backups/last --keep-handles
+    systemctl enable --now holdfast; holdfast status --wait 120'
+  at 3 "apt-get install -y -qq ./holdfast_*.deb"
+  for n in 2 3; do
+    at "$n" "! test -e /var/lib/holdfast || mv /var/lib/holdfast /var/lib/holdfast.old
+      echo $(at 1 'holdfast token') | holdfast setup --join --token-stdin"
+  done
+  all_serve
+} >&2
+
+# A machine boots after the monitor has moved, and the fence works.
+check_moved_monitor() {
+  local new
+  new=$(moved_addresses)
+  move_monitor "$new"
   unplug 2 && power_off 2
   await "eviction" expect_text "${NETWORK[storage]}.12:" ceph osd blocklist ls
   start 2

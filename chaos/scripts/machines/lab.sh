@@ -236,7 +236,7 @@ case $verb in
   stop-osd) signal_osd STOP ;;
   continue-osd) signal_osd CONT ;;
   cut-osd | break-mtu | repair-network | break-fence | repair-fence | restore-fence | clear-blocklist | restart-site | ceph) "${verb//-/_}" "$@" ;;
-  rotate-keys | cut-site-power | host-mds) "${verb//-/_}" "$@" ;;
+  rotate-keys | cut-site-power | host-mds | life) "${verb//-/_}" "$@" ;;
   make-shrunk-file | second-fault | await-journal | await-merges | compare-freshly) "${verb//-/_}" "$@" ;;
   lengthen-recovery-queue | deny-journal | end-recovery-queue) "${verb//-/_}" "$@" ;;
   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image) "${verb//-/_}" "$@" ;;

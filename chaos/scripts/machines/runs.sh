@@ -41,7 +41,7 @@ each_run() {
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done
   for check in managed tenants blocked_neighbours; do run --sid --exec "\$LAB_SH check $check"; done
-  run --fault journal --runs 7
+  run --fault journal --runs 8
   run --fault power-loss --disks 100 --disk-gib 1024
   run --sid --fault power-loss --disks 100 --disk-gib 1024
   run --sid --buffered --disks 1 --depth 32 --fault crash --fault power-loss --fault stuck-writes --fault late-return
@@ -50,6 +50,7 @@ each_run() {
   # The MDS needs seconds to recover the size of so large a file: the first reads after the failover meet the old size.
   run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900 --no-journal
   run --package "$1"
+  run --package "$1" --fault life --disks 1
 }
 
 # Calls `run` for the long series and the less common set-ups: PACKAGE
@@ -70,7 +71,7 @@ each_long_run() {
   run --on ceph-fuse --fstab --fault site-restart --fault stopped-mount --fault osd-network
   run --on ceph-fuse --random 3600 --disks 20
   run --fault journal --runs 100
-  run --sid --fault journal --runs 21
+  run --sid --fault journal --runs 24
   run --fault guest
   for disks in '1 900' '1 4096' '24 127'; do
     power_loss=(--fault power-loss --disks "${disks% *}" --disk-gib "${disks#* }")

@@ -85,6 +85,8 @@ pub enum Fault {
     MdsMachine,
     /// The keys are rotated, and then a monitor and an OSD restart
     Rotation,
+    /// With --package: new keys, restarts of Ceph, a moved monitor, a purged node, and a restore
+    Life,
     /// No fault: files meet a quota, the size of a second pool, and the largest file size
     Space,
     /// The machine loses power, and a second fault hits the failover journal
@@ -107,6 +109,7 @@ impl Fault {
                 | Self::SiteRestart
                 | Self::SitePowerLoss
                 | Self::Rotation
+                | Self::Life
         )
     }
 
@@ -126,7 +129,7 @@ impl Fault {
                 true
             }
             Self::TwoNodes => !args.default_options,
-            Self::Guest | Self::RecoveryQueue => false,
+            Self::Guest | Self::RecoveryQueue | Self::Life => false,
             Self::Journal | Self::SitePowerLoss | Self::MdsMachine | Self::Rotation => {
                 args.has_journals() && args.package.is_none() && !args.on.is_emulated()
             }

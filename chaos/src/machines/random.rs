@@ -41,10 +41,14 @@ const OF_CEPH: [Kind; 4] = [
 const BLOCKLIST_CLEAR: Kind = (&["ceph", "osd", "blocklist", "clear"], &[], (5, 5));
 /// No other fault overlaps it, because an orderly shutdown needs working machines.
 const SITE_RESTART: Kind = (&["restart-site"], &["plug"], (10, 70));
+const SITE_POWER_LOSS: Kind = (&["cut-site-power"], &["plug"], (0, 0));
+const ROTATION: Kind = (&["rotate-keys"], &["plug"], (0, 0));
+/// Like the restart, the other two wait until all nodes serve.
+const OF_SITE: [Kind; 3] = [SITE_RESTART, SITE_POWER_LOSS, ROTATION];
 /// Seconds between two faults of each series. The second one makes two machines fail at once.
 const MACHINE_PAUSES: [(u64, u64); 2] = [(10, 40), (60, 240)];
 const CEPH_PAUSE: (u64, u64) = (60, 180);
-const SITE_PAUSE: (u64, u64) = (600, 1200);
+const SITE_PAUSE: (u64, u64) = (300, 700);
 
 /// What came of the run.
 #[derive(Debug, Serialize)]
@@ -121,7 +125,7 @@ impl Run<'_> {
                 0
             };
             let lasts = rng.between(least, most);
-            if kind == SITE_RESTART {
+            if OF_SITE.contains(&kind) {
                 let _alone = self.site.write().await;
                 self.lab.run(&["all-serve"]).await?;
                 self.make(kind, machine, lasts).await?;
@@ -196,12 +200,14 @@ pub(super) async fn run(lab: &Lab, seconds: u64, seed: u64) -> anyhow::Result<Re
         site: RwLock::default(),
         returns: RwLock::default(),
     };
+    let is_managed = lab.has_journals && !lab.storage.is_emulated();
+    let of_site = &OF_SITE[..if is_managed { OF_SITE.len() } else { 1 }];
     let made = tokio::try_join!(
         run.series(seeds.next(), &OF_MACHINES, MACHINE_PAUSES[0]),
         run.series(seeds.next(), &OF_MACHINES, MACHINE_PAUSES[1]),
         run.series(seeds.next(), &OF_CEPH, CEPH_PAUSE),
         run.series(seeds.next(), &[BLOCKLIST_CLEAR], CEPH_PAUSE),
-        run.series(seeds.next(), &[SITE_RESTART], SITE_PAUSE),
+        run.series(seeds.next(), of_site, SITE_PAUSE),
     );
     let Faults {
         count, overlapping, ..

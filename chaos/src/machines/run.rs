@@ -143,7 +143,7 @@ impl Clients {
     /// An intruder cannot move its handle, and waits for ever for a machine that has lost power.
     async fn prepare_for(&mut self, row: &mut Row) -> anyhow::Result<()> {
         match row.fault {
-            Fault::Rotation | Fault::SitePowerLoss => self.stop_others(row).await,
+            Fault::Rotation | Fault::SitePowerLoss | Fault::Life => self.stop_others(row).await,
             _ => Ok(()),
         }
     }
@@ -203,9 +203,9 @@ pub(super) async fn run(lab: &Lab, number: usize, row: &mut Row) -> anyhow::Resu
     let has_other_session = evicted.any(|node| is_harmless || node != number % NODES);
     let mounts_again = matches!(
         row.fault,
-        Fault::SiteRestart | Fault::SitePowerLoss | Fault::Rotation
+        Fault::SiteRestart | Fault::SitePowerLoss | Fault::Rotation | Fault::Life
     );
-    let has_booted = matches!(row.fault, Fault::SiteRestart | Fault::SitePowerLoss);
+    let has_booted = mounts_again && row.fault != Fault::Rotation;
     if (is_fenced && is_harmless && !has_booted) || (has_other_session && !mounts_again) {
         row.failures
             .push(format!("run {number}: a healthy machine was fenced"));
@@ -350,6 +350,7 @@ async fn make(lab: &Lab, row: &mut Row, machine: &str, number: usize) -> anyhow:
         Fault::SiteRestart => &["restart-site"],
         Fault::SitePowerLoss => &["cut-site-power"],
         Fault::Rotation => &["rotate-keys"],
+        Fault::Life => &["life"],
         Fault::StuckWrites => &["crash-stuck", machine],
         Fault::Switch => &["switch-off"],
         Fault::ServerRestart => &["restart-server"],
