@@ -154,3 +154,24 @@ check_tuning() {
   add_storage
   [ "$(ceph config get mds mds_max_file_recover)" = 7 ] && ceph config dump | grep -q paxos
 }
+
+# Ceph's administrator makes the new keys. Then the old keys are lost, and a restore gets a copy of the files.
+check_other_storage() {
+  local n user users
+  await "write" smb 2 share 'put /etc/passwd before'
+  (cd "$LAB" && eval "$(at 1 "holdfast storage rotate --print-commands")")
+  at 1 "holdfast storage rotate --ceph-conf $LAB/holdfast.conf --keyring $LAB/holdfast.keyring || test \$? = 69"
+  [[ $(storage_field user) == *.2 ]]
+  for n in 1 2 3; do at "$n" "pgrep -f '^ceph-fuse .*$(storage_field user)'"; done
+  at 1 "mkdir $MOUNT/copy && cp -a $MOUNT/share $MOUNT/copy/ && echo copied >$MOUNT/copy/share/after && sync $MOUNT/copy/share/*"
+  at 1 "holdfast backup --to /var/lib/backup"
+  users=("$(storage_field user)" "$(storage_field fence_user)")
+  for n in 1 2 3; do crash "$n" && await "unmount" at "$n" "umount $MOUNT"; done
+  for n in 1 2 3; do unplug "$n" && power_off "$n"; done
+  for user in "${users[@]}"; do ceph auth rm "client.$user"; done
+  boot 1
+  at 1 "rm -r /var/lib/holdfast && holdfast restore --from /var/lib/backup && $LAB/start-node"
+  await "finding" expect_text storage_not_mounted status 1
+  at 1 "holdfast storage add shared --cephfs cephfs --path /copy --replace $ADMIN_KEY && holdfast share adopt share"
+  await "copy" expect_text copied smb 1 share 'get after -'
+}
