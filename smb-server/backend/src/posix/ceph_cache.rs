@@ -42,8 +42,12 @@ impl PageCache {
 
 /// Opens a file once more, for reads that pass all caches of this machine.
 pub(super) fn open_uncached(file: BorrowedFd<'_>) -> Result<OwnedFd> {
+    open_direct(file, OFlags::RDONLY)
+}
+
+fn open_direct(file: BorrowedFd<'_>, access: OFlags) -> Result<OwnedFd> {
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC | OFlags::NONBLOCK;
+    let flags = access | OFlags::DIRECT | OFlags::CLOEXEC | OFlags::NONBLOCK;
     fs::open(path, flags, Mode::empty())
 }
 
@@ -51,6 +55,8 @@ pub(super) fn open_uncached(file: BorrowedFd<'_>) -> Result<OwnedFd> {
 /// before. That is so with `client_oc=false`.
 pub(super) fn sees_direct_writes(directory: &OwnedFd) -> Result<bool> {
     const PAGE: usize = 4096;
+    #[repr(align(4096))]
+    struct Aligned([u8; PAGE]);
     let name = OwnFile::Temporary.named(format_args!("direct.{}", random_name()));
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
     let buffered = tree::open(directory, &name, flags)?;
@@ -58,13 +64,29 @@ pub(super) fn sees_direct_writes(directory: &OwnedFd) -> Result<bool> {
         let mut read = [0; PAGE];
         pwrite(&buffered, &[1; PAGE], 0)?;
         fs::fdatasync(&buffered)?;
-        let direct = tree::open(directory, &name, OFlags::WRONLY | OFlags::DIRECT)?;
+        let direct = open_direct(buffered.as_fd(), OFlags::WRONLY)?;
         pread(&buffered, &mut read, 0)?;
-        pwrite(&direct, &[2; PAGE], 0)?;
+        pwrite(&direct, &Aligned([2; PAGE]).0, 0)?;
         pread(&buffered, &mut read, 0)?;
         Ok(read == [2; PAGE])
     };
     let is_current = probe();
     drop(buffered);
     fs::unlinkat(directory, &name, AtFlags::empty()).and(is_current)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_local_file_system_shows_direct_writes() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = tempfile::tempfile_in(&directory).unwrap();
+        // An old tmpfs has no direct I/O.
+        let expected = open_uncached(file.as_fd()).map(|_| true);
+        let root = std::fs::File::open(&directory).unwrap().into();
+        assert_eq!(sees_direct_writes(&root), expected);
+        assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 0);
+    }
 }
