@@ -174,7 +174,8 @@ up() {
     await "sole server" sole_server
     return
   fi
-  at 1 "holdfast share add share=$MOUNT/share,ca"
+  at 1 "holdfast share add share=$MOUNT/share,ca" >&2
+  [[ $FENCE != auto || $STORAGE != ceph-* ]] || at 1 "holdfast cluster show | grep -x '  fence=ceph'"
   for n in 1 2 3; do await "share at node $n" at "$n" "test -e $MOUNT/share/.holdfast-volume.node.$n/probe"; done
 }
 

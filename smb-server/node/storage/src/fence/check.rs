@@ -22,6 +22,9 @@ use super::{FenceError, Fencer, Level, programs::Program};
 
 /// Longest check of one level; another node waits for `doctor`'s answer a little longer.
 const CHECK_MAX: Duration = Duration::from_secs(12);
+/// For how long, and how often, a failed choice of the ceph fence is tried again.
+const ADOPTION_MAX: Duration = Duration::from_secs(3);
+const ADOPTION_PAUSE: Duration = Duration::from_secs(1);
 const NOT_CHECKED: &str = "the fence was not checked: a file system does not answer";
 const SLOW_FAILOVER: &str = "when a machine loses power, its open files stay blocked for about a minute, until Ceph times its session out";
 
@@ -104,11 +107,25 @@ impl Fencer {
     /// and makes it the cluster's fence unless the operator has chosen one. Returns what the
     /// operator has to know.
     pub async fn adopt_cephfs(&self) -> Vec<String> {
+        // The mounts are busy with the admission of the new share. A check that fails for a moment
+        // must not leave the cluster without its fence.
+        let began = tokio::time::Instant::now();
+        loop {
+            match self.try_to_adopt_cephfs().await {
+                Err(_) if began.elapsed() < ADOPTION_MAX => {
+                    tokio::time::sleep(ADOPTION_PAUSE).await
+                }
+                Ok(said) | Err(said) => return said,
+            }
+        }
+    }
+
+    async fn try_to_adopt_cephfs(&self) -> Result<Vec<String>, Vec<String>> {
         let Ok(shares) = self.ca_shares().await else {
-            return vec![format!("{NOT_CHECKED}; run `holdfast doctor`")];
+            return Err(vec![format!("{NOT_CHECKED}; run `holdfast doctor`")]);
         };
         if shares.iter().all(|(_, mount)| mount.is_none()) {
-            return Vec::new();
+            return Ok(Vec::new());
         }
         let chosen = self
             .store
@@ -117,9 +134,9 @@ impl Fencer {
             .as_ref()
             .is_some_and(|chosen| !chosen.evicts_ceph_sessions())
         {
-            return vec![format!(
+            return Ok(vec![format!(
                 "CephFS without the ceph fence: {SLOW_FAILOVER}. For a failover within seconds put ceph first in `holdfast cluster set fence=`"
-            )];
+            )]);
         }
         let failures = self.check_eviction_everywhere().await;
         if !failures.is_empty() {
@@ -131,10 +148,10 @@ impl Fencer {
                 ),
             };
             let remedy = format!("{effect}. To fix that, {}{then}", key_remedy());
-            return failures.into_iter().chain([remedy]).collect();
+            return Err(failures.into_iter().chain([remedy]).collect());
         }
         if chosen.is_some() {
-            return Vec::new();
+            return Ok(Vec::new());
         }
         let set = FenceCommand::Set {
             settings: FenceSettings {
@@ -143,15 +160,15 @@ impl Fencer {
             },
             instead_of: None,
         };
-        vec![match self.store.propose(Command::Fence(set)).await {
-            Ok(Outcome::Done) => {
+        match self.store.propose(Command::Fence(set)).await {
+            Ok(Outcome::Done) => Ok(vec![
                 "CephFS detected, and eviction works on every node: the cluster's fence is now ceph"
-                    .to_owned()
-            }
-            _ => format!(
+                    .to_owned(),
+            ]),
+            _ => Err(vec![format!(
                 "the fence was not set, so {SLOW_FAILOVER}: run `holdfast cluster set fence=ceph`"
-            ),
-        }]
+            )]),
+        }
     }
 
     async fn check_eviction_everywhere(&self) -> Vec<String> {
