@@ -447,6 +447,11 @@ pub trait BackendFile: Send + Sync + Debug + Any {
         None
     }
 
+    /// Tells whether its calls go to a failover journal, so that some of them wait for the merge.
+    fn is_journaled(&self) -> bool {
+        false
+    }
+
     /// Identifies the file on every node, without a name. None where the file system cannot.
     fn kernel_handle(&self) -> Option<Vec<u8>> {
         None

@@ -258,7 +258,7 @@ impl<'a> Change<'a> {
     ) -> Result<(), Refusal> {
         self.leave();
         let (file, duties) = (self.file()?, self.duties());
-        if super::journal::wait::is_journaled(&**file) {
+        if file.is_journaled() {
             Box::pin(super::journal::wait::for_operation(
                 caller, self.open, self.op,
             ))

@@ -64,7 +64,7 @@ pub(crate) fn set(open: &Open, time: FileTime) -> Result<(), Refusal> {
 
 /// Stores the time that was deferred. A file system that hangs does not hold up the close.
 pub(crate) async fn at_close(open: &std::sync::Arc<Open>, wait: std::time::Duration) {
-    let is_journaled = (open.below()).is_ok_and(|it| super::journal::wait::is_journaled(&**it));
+    let is_journaled = (open.below()).is_ok_and(|it| it.is_journaled());
     let time = open.deferred_change_time.lock().filter(|_| !is_journaled);
     let Some(io) = time.and_then(|_| open.tree.share.io.clone()) else {
         return;

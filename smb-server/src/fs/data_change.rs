@@ -55,8 +55,8 @@ impl DataChange {
     pub(super) fn begin(open: &Open, file: &dyn BackendFile) -> Result<Self, Refusal> {
         let bits = open.frozen_times.load(Ordering::Acquire);
         // A failover journal takes no times. They are set after its merge.
-        let keeps_times = bits & (frozen::WRITE | frozen::ACCESS | frozen::CHANGE) != 0
-            && !super::journal::wait::is_journaled(file);
+        let keeps_times =
+            bits & (frozen::WRITE | frozen::ACCESS | frozen::CHANGE) != 0 && !file.is_journaled();
         if !keeps_times {
             return Ok(Self { keeps_times });
         }

@@ -27,9 +27,8 @@ const WRITES: AccessMask = AccessMask::WRITE_DATA.union(AccessMask::APPEND_DATA)
 pub(crate) fn hold_later(server: &Arc<Server>, open: &Arc<Open>) {
     let writes = open.granted_access.intersects(WRITES) && !open.is_directory;
     // A file with a failover journal is on CephFS, and would wait for its merge here.
-    let file = (open.below().ok()).filter(|it| {
-        writes && open.stream.is_none() && !super::journal::wait::is_journaled(&***it)
-    });
+    let file =
+        (open.below().ok()).filter(|it| writes && open.stream.is_none() && !it.is_journaled());
     if file
         .and_then(|it| it.extras())
         .is_some_and(|it| it.has_fence_locks())

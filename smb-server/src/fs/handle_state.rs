@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use smb_backend::SetBasic;
 use smb_types::{AccessMask, ShareAccess};
 
-use super::{change_time, data_change::frozen, journal};
+use super::{change_time, data_change::frozen};
 use crate::{
     blocking::blocking,
     error::Refusal,
@@ -77,7 +77,7 @@ fn restore_write_time(open: &Open, is_replay: bool) -> Result<bool, Refusal> {
         return Ok(false);
     };
     let (file, owed) = (open.below()?, optional.owed_write_time.lock());
-    let Some(time) = owed.filter(|_| !journal::wait::is_journaled(&**file)) else {
+    let Some(time) = owed.filter(|_| !file.is_journaled()) else {
         return Ok(false);
     };
     let (now, since) = (

@@ -94,7 +94,8 @@ pub(crate) async fn take_in(
         cancel::handle(connection, first, &verified).await;
         return Ok(None);
     }
-    let elements = register(connection, headers, decrypted_by.as_ref())?;
+    let sealed_by = decrypted_by.as_ref().map(|session| session.session_id);
+    let elements = register(connection, headers, sealed_by)?;
     if connection.negotiated().is_none() || elements[0].header.command == Command::Negotiate {
         negotiate::handle(server, connection, &bytes, elements).await?;
         return Ok(None);
@@ -196,7 +197,7 @@ fn split(bytes: &[u8]) -> Result<Vec<(Header, Range<usize>)>, Disconnect> {
 fn register(
     connection: &Connection,
     headers: Vec<(Header, Range<usize>)>,
-    decrypted_by: Option<&Arc<Session>>,
+    sealed_by: Option<SessionId>,
 ) -> Result<Vec<Element>, Disconnect> {
     let multi_credit = connection
         .negotiated()
@@ -215,7 +216,7 @@ fn register(
                 .take(header.message_id, charge)
                 .map_err(|_| Disconnect::because("a message id outside the window"))?;
         }
-        let request = Arc::new(Request::received(&header, decrypted_by, &connection.ended));
+        let request = Arc::new(Request::received(&header, sealed_by, &connection.ended));
         connection.add_request(&request);
         elements.push(Element {
             header,

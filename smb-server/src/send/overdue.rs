@@ -33,8 +33,8 @@ pub(crate) async fn run(server: Arc<Server>) {
 
 /// None: the session has ended, or the client does not read its responses.
 fn tell(connection: &Connection, request: &Unanswered, async_id: u64) -> Option<()> {
-    let sealed_by = match &request.sealed_by {
-        Some(session) => Some(session.upgrade()?),
+    let sealed_by = match request.sealed_by {
+        Some(id) => Some(connection.session(id)?),
         None => None,
     };
     let outgoing = interim(&request.header, request.header.session_id, async_id, 0);

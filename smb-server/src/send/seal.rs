@@ -33,6 +33,16 @@ pub(crate) struct Outgoing {
     pub(crate) request: Option<Arc<Request>>,
 }
 
+impl Outgoing {
+    /// Its request may have become overdue since the header was made.
+    fn routed(mut self) -> Self {
+        if let Some(async_id) = self.request.as_ref().and_then(|it| it.end_silence()) {
+            self.header.routing = smb_proto::Routing::Async { async_id };
+        }
+        self
+    }
+}
+
 /// Makes the frame of one message (a compound if there are several). With `seal` the whole is
 /// encrypted with that session's keys.
 pub(crate) fn frame(
@@ -54,11 +64,8 @@ pub(crate) fn frame(
             response,
             key,
             is_proof,
-            request,
-        } = element;
-        if let Some(async_id) = request.and_then(|it| it.end_silence()) {
-            header.routing = smb_proto::Routing::Async { async_id };
-        }
+            ..
+        } = element.routed();
         let hash_into = response.hash_into.clone();
         let compression = response.compression.clone().filter(|_| last == 0);
         let mut buffer = response.into_buffer();

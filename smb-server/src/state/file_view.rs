@@ -6,8 +6,6 @@ use std::sync::Arc;
 use smb_backend::{BackendFile, Metadata, Result, Security, StreamInfo};
 use smb_types::FileAttributes;
 
-use crate::fs::journal::wait::is_journaled;
-
 /// A file that can only be looked at. All calls block.
 #[derive(Debug, Clone, Copy)]
 pub struct FileView<'a>(&'a Arc<dyn BackendFile>);
@@ -47,7 +45,7 @@ impl<'a> FileView<'a> {
     /// Those of the file system.
     pub fn reparse_point(self) -> Result<Option<Vec<u8>>> {
         let has_one = |it: Metadata| it.attributes.contains(FileAttributes::REPARSE_POINT);
-        if is_journaled(&**self.0) && !has_one(self.metadata()?) {
+        if self.0.is_journaled() && !has_one(self.metadata()?) {
             return Ok(None);
         }
         self.0
@@ -67,7 +65,7 @@ impl<'a> FileView<'a> {
     /// Whether its backend has reparse points at all.
     #[must_use]
     pub fn has_extras(self) -> bool {
-        is_journaled(&**self.0) || self.0.extras().is_some()
+        self.0.is_journaled() || self.0.extras().is_some()
     }
 
     /// All and available bytes as seen from here, if the backend tells.
@@ -79,7 +77,7 @@ impl<'a> FileView<'a> {
     /// None while a failover journal serves the file: CephFS has no checksums of files, and the
     /// share's own free space stands for that of the file.
     fn extras_at_hand(self) -> Option<&'a dyn smb_backend::FileExtras> {
-        (!is_journaled(&**self.0)).then(|| self.0.extras())?
+        (!self.0.is_journaled()).then(|| self.0.extras())?
     }
 
     /// The named streams.

@@ -1,18 +1,14 @@
 //! Request: what a connection knows about a request under way, so that CANCEL and connection loss
 //! find it (MS-SMB2 3.3.1.8).
 
-use std::sync::{
-    Arc, Weak,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use persistence_model::SessionId;
 use smb_proto::{Command, Header};
 use smb_types::{CreateGuid, FileId};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-
-use super::Session;
 
 /// The AsyncId of an overdue request is its MessageId with this bit.
 pub(super) const OVERDUE: u64 = 1 << 63;
@@ -22,7 +18,7 @@ pub(super) const OVERDUE: u64 = 1 << 63;
 pub(crate) struct Unanswered {
     pub(crate) header: Header,
     /// The session whose keys decrypted the request.
-    pub(crate) sealed_by: Option<Weak<Session>>,
+    pub(crate) sealed_by: Option<SessionId>,
     /// How often [`crate::send::overdue`] has seen it.
     pub(crate) sweeps: u8,
 }
@@ -78,7 +74,7 @@ impl Request {
     /// A request of a client, which gets an interim response when it is overdue.
     pub(crate) fn received(
         header: &Header,
-        sealed_by: Option<&Arc<Session>>,
+        sealed_by: Option<SessionId>,
         connection: &CancellationToken,
     ) -> Self {
         let mut request = Self::new(header.message_id, header.command, connection);
@@ -90,7 +86,7 @@ impl Request {
         ) {
             request.silence = Mutex::new(Silence::Lasts(Unanswered {
                 header: header.clone(),
-                sealed_by: sealed_by.map(Arc::downgrade),
+                sealed_by,
                 sweeps: 0,
             }));
         }

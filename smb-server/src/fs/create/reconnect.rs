@@ -429,7 +429,7 @@ async fn answer(
     crate::fs::journal::wait::for_handle(caller, grant.file, &below.file).await?;
     interrupted_rename::settle(caller, &mut grant, &below).await?;
     let mut metadata = blocking(|| below.file.metadata())?;
-    let is_real = !crate::fs::journal::wait::is_journaled(&*below.file);
+    let is_real = !below.file.is_journaled();
     if below.has_lost_lock
         || (is_real
             && local_programs::has_missed_change(caller.server(), grant.open, &metadata).await)

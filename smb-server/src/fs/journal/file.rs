@@ -185,6 +185,10 @@ impl BackendFile for JournaledFile {
         self.real().ok()?.extras()
     }
 
+    fn is_journaled(&self) -> bool {
+        self.merged().is_none()
+    }
+
     fn as_any(&self) -> &dyn Any {
         self.merged().map_or(self, BackendFile::as_any)
     }

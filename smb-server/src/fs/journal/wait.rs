@@ -52,11 +52,6 @@ pub(super) async fn pending_if_slow<R>(
     }
 }
 
-/// Tells whether a handle's calls go to a journal.
-pub(crate) fn is_journaled(file: &dyn BackendFile) -> bool {
-    JournaledFile::of(file).is_some()
-}
-
 /// Waits until the journal of a handle takes an operation, or is merged.
 pub(in crate::fs) async fn for_operation(
     caller: &mut dyn Caller,
@@ -121,7 +116,7 @@ pub(in crate::fs) async fn for_handle(
     file: &Arc<dyn BackendFile>,
 ) -> Result<(), Refusal> {
     until_none(caller, |state| {
-        begun_journal(state, key).filter(|_| !is_journaled(&**file))
+        begun_journal(state, key).filter(|_| !file.is_journaled())
     })
     .await
 }
