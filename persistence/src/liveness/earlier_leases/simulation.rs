@@ -15,9 +15,9 @@ const SEEDS: u64 = 4000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Plant {
-    NoMajority,
-    NoRestart,
-    NoHeartbeats,
+    SkipsMajority,
+    IgnoresRestart,
+    ForgetsHeartbeats,
 }
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Member {
             let silence = last.entry(*from).or_insert(u64::MAX);
             *silence = (now_ms - at).min(*silence);
         }
-        let is_hidden = plant == Some(Plant::NoRestart);
+        let is_hidden = plant == Some(Plant::IgnoresRestart);
         let started_ms = if is_hidden {
             ELECTED_MS / 2
         } else {
@@ -60,7 +60,7 @@ fn history(random: &mut Random, size: u64, plant: Option<Plant>) -> BTreeMap<u64
                 member.heard.push((received_ms, node));
                 confirmations += 1;
             } else if !random.one_in(3) {
-                if plant != Some(Plant::NoHeartbeats) || random.one_in(2) {
+                if plant != Some(Plant::ForgetsHeartbeats) || random.one_in(2) {
                     member.heard.push((arrived_ms, OLD_LEADER));
                 }
                 let has_voted = arrived_ms >= ELECTED_MS && voters.contains(id);
@@ -89,7 +89,7 @@ fn run(seed: u64, plant: Option<Plant>) -> (u64, u64) {
         }
     }
     let Some(Survey { answered, silence }) = Survey::of(&reports)
-        .filter(|it| 2 * it.answered.len() > members.len() || plant == Some(Plant::NoMajority))
+        .filter(|it| 2 * it.answered.len() > members.len() || plant == Some(Plant::SkipsMajority))
     else {
         return (0, 0);
     };
@@ -124,7 +124,11 @@ fn no_node_is_condemned_while_a_lease_of_the_old_leader_runs() {
 
 #[test]
 fn each_premise_of_the_proof_is_needed() {
-    for plant in [Plant::NoMajority, Plant::NoRestart, Plant::NoHeartbeats] {
+    for plant in [
+        Plant::SkipsMajority,
+        Plant::IgnoresRestart,
+        Plant::ForgetsHeartbeats,
+    ] {
         assert!(
             (0..SEEDS).any(|seed| run(seed, Some(plant)).0 > 0),
             "{plant:?}"

@@ -235,6 +235,10 @@ impl BackendFile for FaultyFile {
         self.inner.extras()
     }
 
+    fn is_journaled(&self) -> bool {
+        self.inner.is_journaled()
+    }
+
     fn kernel_handle(&self) -> Option<Vec<u8>> {
         self.inner.kernel_handle()
     }

@@ -395,6 +395,10 @@ impl BackendFile for OverlayFile {
         Ok(())
     }
 
+    fn is_journaled(&self) -> bool {
+        false
+    }
+
     fn kernel_handle(&self) -> Option<Vec<u8>> {
         None
     }
