@@ -172,6 +172,7 @@ impl BackendFile for AfpInfo {
         fn streams() -> Result<Vec<StreamInfo>>;
         fn allocated_ranges(range: Range, limit: usize) -> Result<Vec<Range>>;
         fn set_sparse(sparse: bool) -> Result<()>;
+        fn is_journaled() -> bool;
         fn kernel_handle() -> Option<Vec<u8>>;
         fn file_system_id() -> Result<u64>;
         fn extras() -> Option<&dyn FileExtras>;

@@ -401,6 +401,10 @@ impl BackendFile for InPlaceStream {
         self.base.file_system_id()
     }
 
+    fn is_journaled(&self) -> bool {
+        false
+    }
+
     fn kernel_handle(&self) -> Option<Vec<u8>> {
         self.base.kernel_handle()
     }
