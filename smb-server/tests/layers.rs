@@ -145,6 +145,7 @@ const READING: &str = "volume probe_storage probe_again capabilities descriptor_
     eas allocated_ranges extras as_any reparse_point reparse_point_of has_checksums room label \
     lock_range take_lease of next reuses_inode_numbers kernel_handle open_by_kernel_handle \
     sync_failures inner_mount reopen file_system_id may_fold_names count_entries \
+    sorted_names \
     is_journaled is_locked_by_program watch_changes has_fence_locks hold_fence_lock seize_fence_lock";
 
 #[test]

@@ -3,6 +3,7 @@
 
 mod by_kernel_handle;
 mod open_how;
+mod sorted_names;
 mod stability;
 mod values;
 
@@ -23,6 +24,7 @@ pub use values::{
 
 pub use by_kernel_handle::ByKernelHandle;
 pub use open_how::OpenHow;
+pub use sorted_names::{ListStage, SortedNames};
 pub use stability::{Stability, SyncFailures, WritePath};
 
 /// What `open` gives.
@@ -352,6 +354,14 @@ pub trait BackendFile: Send + Sync + Debug + Any {
     /// The names in a directory as of now, without dot names, in an order that is the file system's
     /// own.
     fn names(&self) -> Result<Vec<String>>;
+
+    /// The names for a listing. They may include some that [`Self::entry`] does not show.
+    fn sorted_names(&self, _stage: ListStage) -> Result<SortedNames> {
+        Ok(SortedNames {
+            list: Arc::new(self.names()?.iter().collect()),
+            cached_at: None,
+        })
+    }
 
     /// Counts the entries that keep a directory from being removed, also those that
     /// [`Self::names`] leaves out.

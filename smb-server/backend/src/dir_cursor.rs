@@ -1,57 +1,88 @@
 //! Walks a directory whose entries change meanwhile. Knows no file system: it asks an open
 //! directory.
 
-use std::cmp::Ordering;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
-
-use smb_types::upcase::upcase_char;
+use std::time::Instant;
 
 use crate::parallel::in_parallel;
-use crate::{BackendFile, DirEntry, Result};
+use crate::{BackendFile, DirEntry, ListStage, NameList, Result};
 
-/// Walks a snapshot of a directory: what was there at the start and still is comes exactly once,
-/// whatever happens meanwhile.
-#[derive(Clone, Debug)]
+/// A paused cursor keeps a longer list only if the backend does not cache it.
+const KEPT_BYTES_MAX: usize = 64 << 10;
+
+/// Walks the sorted names of a directory: what was there at the start and still is comes exactly
+/// once, whatever happens meanwhile.
+#[derive(Clone, Debug, Default)]
 pub struct DirCursor {
-    names: Arc<[String]>,
+    names: Arc<NameList>,
+    cached_at: Option<Instant>,
+    /// All names of this walk begin with it, in any case.
+    prefix: String,
+    /// The indices of the names that come behind `before`.
+    range: Range<usize>,
+    before: Option<String>,
     next: usize,
+    /// The age of the list that it has let go before the end.
+    paused: Option<Instant>,
     /// What was looked at in advance: indices of names, and their entries.
     ahead: VecDeque<(usize, DirEntry)>,
     /// Index behind the last name that was looked at in advance.
     ahead_until: usize,
 }
 
-fn order(a: &str, b: &str) -> Ordering {
-    // Most of two neighbours is equal, and need not be converted.
-    let differing = a.chars().zip(b.chars()).filter(|(a, b)| a != b);
-    let mut orders = differing.map(|(a, b)| upcase_char(a).cmp(&upcase_char(b)));
-    (orders.find(|it| it.is_ne()))
-        .unwrap_or_else(|| a.chars().count().cmp(&b.chars().count()))
-        .then_with(|| a.cmp(b))
-}
-
 impl DirCursor {
-    /// Takes the snapshot. Its names come in the order of their upper case, as on NTFS, so a name
-    /// keeps its place if its spelling changes.
-    pub fn new(directory: &dyn BackendFile) -> Result<Self> {
-        let mut names = directory.names()?;
-        names.sort_unstable_by(|a, b| order(a, b));
+    /// Begins a walk over the names that begin with a prefix, in any case.
+    pub fn new(directory: &dyn BackendFile, prefix: &str) -> Result<Self> {
+        Self::load(directory, prefix, ListStage::Start)
+    }
+
+    fn load(directory: &dyn BackendFile, prefix: &str, stage: ListStage) -> Result<Self> {
+        let names = directory.sorted_names(stage)?;
+        let range = names.list.with_prefix(prefix);
         Ok(Self {
-            names: names.into(),
-            next: 0,
-            ahead: VecDeque::new(),
-            ahead_until: 0,
+            names: names.list,
+            cached_at: names.cached_at,
+            prefix: prefix.to_owned(),
+            next: range.start,
+            range,
+            ..Self::default()
         })
     }
 
-    /// Tells whether the snapshot has a name in exactly this spelling.
-    pub fn membership(&self) -> impl Fn(&str) -> bool + Sync + use<> {
-        let names = Arc::clone(&self.names);
-        move |name| names.binary_search_by(|it| order(it, name)).is_ok()
+    /// Lets a long list go, so that an open listing takes no memory of its own. The cursor shows
+    /// nothing until [`Self::resume`].
+    pub fn pause(&mut self) {
+        if self.cached_at.is_some() && self.names.bytes() > KEPT_BYTES_MAX {
+            *self = Self {
+                before: self.last_name().map(str::to_owned),
+                paused: self.cached_at.filter(|_| self.next < self.range.end),
+                prefix: std::mem::take(&mut self.prefix),
+                ..Self::default()
+            };
+        }
     }
 
-    /// Index of the next name; stays valid for `seek` as long as this snapshot is used.
+    /// Continues after [`Self::pause`], in the same list or a newer one.
+    pub fn resume(&mut self, directory: &dyn BackendFile) -> Result<()> {
+        if let Some(at) = self.paused {
+            let mut resumed = Self::load(directory, &self.prefix, ListStage::Continue(at))?;
+            if let Some(name) = &self.before {
+                resumed.seek_behind(name);
+            }
+            *self = resumed;
+        }
+        Ok(())
+    }
+
+    /// Tells whether the list has a name in exactly this spelling.
+    pub fn membership(&self) -> impl Fn(&str) -> bool + Sync + use<> {
+        let names = Arc::clone(&self.names);
+        move |name| names.contains(name)
+    }
+
+    /// Index of the next name; stays valid for `seek` until the next pause.
     #[must_use]
     pub fn position(&self) -> usize {
         self.next
@@ -59,7 +90,7 @@ impl DirCursor {
 
     /// Goes to an index that `position` gave, such as to give an entry again that did not fit.
     pub fn seek(&mut self, position: usize) {
-        self.next = position.min(self.names.len());
+        self.next = position.clamp(self.range.start, self.range.end);
         self.ahead.clear();
         self.ahead_until = 0;
     }
@@ -67,12 +98,16 @@ impl DirCursor {
     /// The name before the next one; None at the start.
     #[must_use]
     pub fn last_name(&self) -> Option<&str> {
-        Some(&self.names[self.next.checked_sub(1)?])
+        if self.next == self.range.start {
+            return self.before.as_deref();
+        }
+        Some(self.names.name(self.next - 1))
     }
 
-    /// Goes behind a name that `last_name` gave, also for another snapshot.
+    /// Moves a new cursor behind a name that `last_name` of another one gave.
     pub fn seek_behind(&mut self, name: &str) {
-        self.seek(self.names.partition_point(|it| order(it, name).is_le()));
+        self.seek(self.names.behind(name));
+        (self.range.start, self.before) = (self.next, Some(name.to_owned()));
     }
 
     /// Looks at the coming entries at once: those of the names that `wanted` likes, until it says
@@ -85,7 +120,8 @@ impl DirCursor {
     ) {
         let mut until = self.next;
         let mut coming = Vec::new();
-        for (index, name) in self.names.iter().enumerate().skip(self.next) {
+        for index in self.next..self.range.end {
+            let name = self.names.name(index);
             match wanted(name) {
                 None => break,
                 Some(true) => coming.push((index, name)),
@@ -134,7 +170,8 @@ impl DirCursor {
             return Some(Ok(entry));
         }
         self.next = self.next.max(self.ahead_until);
-        while let Some(name) = self.names.get(self.next) {
+        while self.next < self.range.end {
+            let name = self.names.name(self.next);
             self.next += 1;
             match look(name) {
                 Ok(Some(entry)) => return Some(Ok(entry)),

@@ -22,6 +22,7 @@ mod gate;
 mod key;
 mod memory;
 mod meta;
+mod name_list;
 mod ntacl;
 mod own_file;
 mod parallel;
@@ -41,7 +42,8 @@ pub use crate::api::{
 };
 pub use crate::posix::PosixBackend;
 pub use api::{
-    Backend, BackendFile, ByKernelHandle, OpenHow, Opened, Stability, SyncFailures, Walk, WritePath,
+    Backend, BackendFile, ByKernelHandle, ListStage, OpenHow, Opened, SortedNames, Stability,
+    SyncFailures, Walk, WritePath,
 };
 pub use async_io::{AsyncIo, Completion, FinalCheck, OnCompletion, PreparedTransfer, Transfer};
 pub use change_mark::{ChangeMark, MarkedChange};
@@ -53,10 +55,12 @@ pub use gate::Gate;
 pub use key::FileKey;
 pub use memory::MemoryBackend;
 pub use meta::{FileKind, Metadata, SetBasic, StorageProbe, VolumeInfo};
+pub use name_list::NameList;
 pub use own_file::{OwnFile, UntrustedFile};
 pub use parallel::{allows_further_threads, forbid_further_threads};
 pub use path::{PATH_BYTES_MAX, PathError, RelPath};
 pub use posix::OpenGuard;
+pub use posix::set_name_cache_bytes;
 pub use posix::{AclPass, AclSample, AclSupport, AclTally, UserAcls, convert_acls, sample_acls};
 pub use posix::{
     CephClient, CephMount, CoherenceCheck, JournalFlusher, KernelLease, LargeValues, MountPoints,

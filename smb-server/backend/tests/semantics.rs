@@ -73,6 +73,7 @@ scenarios! {
     removes_by_key
     open_files_outlive_their_names
     lists_while_entries_change
+    lists_a_large_directory_with_pauses
     stable_changes
     volume
 }
@@ -1072,7 +1073,7 @@ mod scenario {
         for i in 0..50 {
             put(b, &format!("d\\f{i:02}"), &vec![0; i]);
         }
-        let mut cursor = DirCursor::new(&*dir).unwrap();
+        let mut cursor = DirCursor::new(&*dir, "").unwrap();
         let mut seen: Vec<String> = (0..20)
             .map(|_| cursor.next_matching(&*dir, |_| true).unwrap().unwrap().name)
             .collect();
@@ -1112,12 +1113,34 @@ mod scenario {
             "a snapshot does not grow"
         );
         assert!(
-            DirCursor::new(&*dir)
+            DirCursor::new(&*dir, "")
                 .unwrap()
                 .next_matching(&*dir, |n| n == "late")
                 .is_some()
         );
         assert!(dir.entry("..").unwrap().is_none() && dir.entry("F01").unwrap().is_none());
+    }
+
+    pub(super) fn lists_a_large_directory_with_pauses(b: &dyn Backend) {
+        let dir = mkdir(b, "d").file;
+        let name = |i: usize| format!("{}{i:03}{}", ["a", "B"][i / 300], "x".repeat(200));
+        for i in 0..600 {
+            create(b, &format!("d\\{}", name(i)));
+        }
+        let mut cursor = DirCursor::new(&*dir, "b").unwrap();
+        for i in 300..600 {
+            cursor.resume(&*dir).unwrap();
+            let entry = cursor.next_matching(&*dir, |_| true).unwrap().unwrap();
+            cursor.pause();
+            assert_eq!((entry.name, cursor.last_name()), (name(i), Some(&*name(i))));
+            // Another listing replaces the list that this one has let go.
+            if i % 100 == 0 {
+                create(b, &format!("d\\b {i}"));
+                DirCursor::new(&*dir, "").unwrap();
+            }
+        }
+        cursor.resume(&*dir).unwrap();
+        assert!(cursor.next_matching(&*dir, |_| true).is_none());
     }
 
     fn first_of(seen: &[String], name: &str) -> String {

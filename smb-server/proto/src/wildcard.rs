@@ -7,7 +7,11 @@ use smb_types::upcase::upcase_char;
 /// Tells whether `pattern` holds any wildcard.
 #[must_use]
 pub fn has_wildcards(pattern: &str) -> bool {
-    pattern.contains(['*', '?', '<', '>', '"'])
+    pattern.chars().any(|c| is_wildcard(&c))
+}
+
+const fn is_wildcard(c: &char) -> bool {
+    matches!(c, '*' | '?' | '<' | '>' | '"')
 }
 
 /// A pattern made ready for many names.
@@ -40,9 +44,13 @@ impl Pattern {
     /// Tells whether the pattern holds any wildcard.
     #[must_use]
     pub fn has_wildcards(&self) -> bool {
-        self.parts
-            .iter()
-            .any(|c| matches!(c, '*' | '?' | '<' | '>' | '"'))
+        self.parts.iter().any(is_wildcard)
+    }
+
+    /// What every matching name begins with, in upper case.
+    #[must_use]
+    pub fn prefix(&self) -> String {
+        self.parts.iter().take_while(|c| !is_wildcard(c)).collect()
     }
 
     /// Tells whether `name` matches.
@@ -51,26 +59,34 @@ impl Pattern {
         if self.matches_all() {
             return true;
         }
+        // A name must have the pattern's characters in their order. Few do, and this takes no
+        // memory.
+        let mut rest = name.chars().map(upcase_char);
+        let mut literals = self.parts.iter().filter(|c| !is_wildcard(c));
+        if !literals.all(|literal| rest.any(|c| c == *literal)) {
+            return false;
+        }
         let name: Vec<char> = name.chars().map(upcase_char).collect();
         let last_dot = name.iter().rposition(|&c| c == '.');
         // `reach[i]`: the pattern read so far matches the first `i` characters. One pass per
         // pattern character, so the time is bounded by the product of the lengths whatever the
         // pattern.
         let mut reach = vec![false; name.len() + 1];
+        let mut next = reach.clone();
         if let Some(first) = reach.first_mut() {
             *first = true;
         }
         for &p in &self.parts {
-            reach = step(p, &name, last_dot, &reach);
+            step(p, &name, last_dot, &reach, &mut next);
+            std::mem::swap(&mut reach, &mut next);
         }
         reach.last().copied().unwrap_or(false)
     }
 }
 
 /// Moves on by one character of the pattern.
-fn step(p: char, name: &[char], last_dot: Option<usize>, reach: &[bool]) -> Vec<bool> {
-    let end = name.len();
-    let mut next = vec![false; end + 1];
+fn step(p: char, name: &[char], last_dot: Option<usize>, reach: &[bool], next: &mut [bool]) {
+    next.fill(false);
     let mut set = |i: usize| {
         if let Some(x) = next.get_mut(i) {
             *x = true;
@@ -128,7 +144,6 @@ fn step(p: char, name: &[char], last_dot: Option<usize>, reach: &[bool]) -> Vec<
             }
         }
     }
-    next
 }
 
 /// Tells whether `name` matches `pattern`, without regard to case.
@@ -208,6 +223,7 @@ mod tests {
             for name in &names {
                 let expected = reference(text.as_bytes(), name.as_bytes());
                 assert_eq!(pattern.matches(name), expected, "{text} against {name}");
+                assert!(!expected || name.to_uppercase().starts_with(&pattern.prefix()));
             }
         }
     }

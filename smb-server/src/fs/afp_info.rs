@@ -157,6 +157,7 @@ impl BackendFile for AfpInfo {
         fn last_change() -> Result<FileTime>;
         fn mark_for_backup() -> Result<()>;
         fn names() -> Result<Vec<String>>;
+        fn sorted_names(stage: smb_backend::ListStage) -> Result<smb_backend::SortedNames>;
         fn count_entries() -> Result<usize>;
         fn entry(name: &str) -> Result<Option<DirEntry>>;
         fn entry_by_name(name: &str) -> Result<Option<DirEntry>>;

@@ -153,8 +153,14 @@ impl Listing<'_> {
             listing_position::seek(self.open, enumeration, &position);
         }
         let enumeration = slot.as_mut().expect("made above");
+        if let Source::All(cursor) = &mut enumeration.source {
+            cursor.resume(self.directory.as_ref())?;
+        }
         let from = listing_position::of(self.open, enumeration);
         let result = self.fill(enumeration, request, class);
+        if let Source::All(cursor) = &mut enumeration.source {
+            cursor.pause();
+        }
         let to = listing_position::of(self.open, enumeration);
         listing_position::note(self.open, is_new.then_some(&request.pattern), from, to);
         if result.is_ok() {
@@ -261,7 +267,8 @@ impl Listing<'_> {
         let source = if junction::is_junction(self.open) {
             Source::One(None)
         } else if pattern.has_wildcards() {
-            Source::All(DirCursor::new(self.directory.as_ref())?)
+            let cursor = DirCursor::new(self.directory.as_ref(), &pattern.prefix())?;
+            Source::All(Box::new(cursor))
         } else {
             // One look instead of a snapshot of what may be a large directory.
             Source::One(

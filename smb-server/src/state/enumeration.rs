@@ -19,8 +19,8 @@ pub struct Enumeration {
 /// Where entries come from.
 #[derive(Debug, Clone)]
 pub enum Source {
-    /// The snapshot of all names and the place in it.
-    All(DirCursor),
+    /// The place in the sorted names.
+    All(Box<DirCursor>),
     /// The one entry of a pattern without wildcards, until it is given.
     One(Option<Box<DirEntry>>),
 }

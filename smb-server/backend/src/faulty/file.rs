@@ -150,6 +150,10 @@ impl BackendFile for FaultyFile {
         self.run(Op::List, || self.inner.names())
     }
 
+    fn sorted_names(&self, stage: crate::ListStage) -> Result<crate::SortedNames> {
+        self.run(Op::List, || self.inner.sorted_names(stage))
+    }
+
     fn entry(&self, name: &str) -> Result<Option<DirEntry>> {
         self.run(Op::List, || self.inner.entry(name))
     }

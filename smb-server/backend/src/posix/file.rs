@@ -452,6 +452,10 @@ impl BackendFile for PosixFile {
         Ok(names)
     }
 
+    fn sorted_names(&self, stage: crate::ListStage) -> Result<crate::SortedNames> {
+        self.list_sorted(stage)
+    }
+
     fn entry(&self, name: &str) -> Result<Option<DirEntry>> {
         self.followed_entry(name, true)
     }

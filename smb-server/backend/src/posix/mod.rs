@@ -41,6 +41,7 @@ mod marker_owner;
 mod mount_identity;
 mod mount_rules;
 mod mounts;
+mod name_cache;
 mod name_changes;
 mod names;
 mod namespaces;
@@ -150,6 +151,7 @@ pub use marker::{
 pub use marker_owner::VolumeOwner;
 pub use mount_identity::MountIdentity;
 pub use mounts::MountPoints;
+pub use name_cache::set_name_cache_bytes;
 pub use name_changes::{NameChange, NamePeers, recent_name_changes};
 pub use namespaces::namespaces_in;
 pub use node_file::{

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
+use super::name_cache::Identity;
+
 /// Changes that are kept, of all directories together.
 const KEPT_MAX: usize = 8192;
 /// Changes in one answer.
@@ -14,7 +16,7 @@ const TOLD_MAX: usize = 512;
 const UNDER_WAY_MAX: Duration = Duration::from_millis(50);
 const STRIPES: usize = 64;
 
-static KEPT: Mutex<VecDeque<(Instant, u64, NameChange)>> = Mutex::new(VecDeque::new());
+static KEPT: Mutex<VecDeque<(Instant, Identity, NameChange)>> = Mutex::new(VecDeque::new());
 static UNDER_WAY: [RwLock<()>; STRIPES] = [const { RwLock::new(()) }; STRIPES];
 
 /// One name added to a directory or removed from it.
@@ -44,12 +46,12 @@ pub(super) fn begin(inode: u64) -> RwLockReadGuard<'static, ()> {
     stripe(inode).read_recursive()
 }
 
-pub(super) fn record(inode: u64, change: NameChange) {
+pub(super) fn record(directory: Identity, change: NameChange) {
     let mut kept = KEPT.lock();
     if kept.len() == KEPT_MAX {
         kept.pop_front();
     }
-    kept.push_back((Instant::now(), inode, change));
+    kept.push_back((Instant::now(), directory, change));
 }
 
 /// The changes to directories with this inode number, oldest first; None if there were too many.
@@ -58,15 +60,25 @@ pub(super) fn record(inode: u64, change: NameChange) {
 pub fn recent_name_changes(inode: u64, within: Duration) -> Option<Vec<NameChange>> {
     let asked = Instant::now();
     drop(stripe(inode).try_write_for(UNDER_WAY_MAX));
-    recorded(inode, within + asked.elapsed())
+    recorded(inode, within + asked.elapsed(), None)
 }
 
-/// The same without those that are under way.
-pub(super) fn recorded(inode: u64, within: Duration) -> Option<Vec<NameChange>> {
+/// The same without those that are under way, and without the names that the backend `asker` has
+/// added itself.
+pub(super) fn recorded(
+    inode: u64,
+    within: Duration,
+    asker: Option<u64>,
+) -> Option<Vec<NameChange>> {
     let (kept, now) = (KEPT.lock(), Instant::now());
     let older = kept.partition_point(|(at, ..)| now.saturating_duration_since(*at) > within);
     let is_complete = older > 0 || kept.len() < KEPT_MAX;
-    let of_directory = kept.range(older..).filter(|(_, of, _)| *of == inode);
-    let changes: Vec<_> = of_directory.map(|(.., change)| *change).collect();
+    let of_directory = kept.range(older..).filter(|(_, of, _)| of.inode == inode);
+    let changes: Vec<_> = of_directory
+        .map(|(_, of, change)| NameChange {
+            added: change.added.filter(|_| Some(of.backend) != asker),
+            ..*change
+        })
+        .collect();
     (is_complete && changes.len() <= TOLD_MAX).then_some(changes)
 }

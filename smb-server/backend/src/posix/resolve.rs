@@ -4,14 +4,16 @@
 //! root descriptor. A path says whether its links are followed, and which directory they cannot
 //! leave; by default that is the share.
 
+use std::borrow::Cow;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::time::Instant;
 
 use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RawDir, ResolveFlags, SeekFrom, Statx};
 use rustix::io::Errno;
 
 use super::errno::{error, walk_error};
-use super::mapped_names::{has_stand_ins, path_on_disk, shown};
-use super::names::{KnownNames, Names, STAMP};
+use super::mapped_names::{has_stand_ins, on_disk, path_on_disk, shown};
+use super::names::{KnownNames, STAMP};
 use super::own::OwnPath;
 use super::{blocked_files, replace};
 use crate::{BackendError, RelPath, Result, name};
@@ -22,7 +24,7 @@ const LISTABLE: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY);
 /// The kernel answers EAGAIN when a directory on the way is renamed; that cannot go on for ever.
 const RESOLVE_TRIES: usize = 64;
 const LIST_BUFFER_BYTES: usize = 32 * 1024;
-/// Most entries a directory may have to be listed: a snapshot holds all names in memory.
+/// A directory with so many names can be listed, whatever memory they take.
 pub(super) const DIRECTORY_NAMES_MAX: usize = 4_000_000;
 
 /// What a network file system reads of a directory in one request, at least.
@@ -304,13 +306,16 @@ fn search(
     directory: &RelPath,
     wanted: &str,
 ) -> Result<Search> {
-    let look = || stamp_of(fd, directory);
+    // Short names are not cached.
     let by_short_name = name::may_be_short(wanted);
-    let may_be_mapped = by_short_name || has_stand_ins(wanted);
-    let mut names = Names::begin();
-    let mut stat = look()?;
-    if !may_be_mapped && known.lacks(&stat, wanted) {
-        return Ok(Search::Missing);
+    let confirmed =
+        |stat: &Statx, all: Option<Vec<String>>| confirm(fd, directory, wanted, stat, all?);
+    let (mut began, mut stat) = (Instant::now(), stamp_of(fd, directory)?);
+    if by_short_name {
+        return read(fd, known, directory, wanted, &stat, |_, _| {});
+    }
+    if let Some(found) = confirmed(&stat, known.spellings(&stat, wanted)) {
+        return Ok(found);
     }
     // One thread reads it, and no other of this process changes it meanwhile: the others know what
     // it found.
@@ -319,18 +324,67 @@ fn search(
         alone
     } else {
         let alone = known.alone(&stat);
-        names = Names::begin();
-        stat = look()?;
-        if !may_be_mapped && known.is_known_to_lack(&stat, wanted) {
-            return Ok(Search::Missing);
+        (began, stat) = (Instant::now(), stamp_of(fd, directory)?);
+        if let Some(found) = confirmed(&stat, known.known_spellings(&stat, wanted)) {
+            return Ok(found);
         }
         alone
     };
+    let mut reading = known.reading(began, stat);
+    let found = read(fd, known, directory, wanted, &stat, |raw, kind| {
+        reading.add(fd, raw, kind);
+    })?;
+    known.learn(reading);
+    Ok(found)
+}
+
+/// Looks on disk for the spellings that the cache has. None: only a read can tell.
+fn confirm(
+    fd: BorrowedFd<'_>,
+    directory: &RelPath,
+    wanted: &str,
+    before: &Statx,
+    spellings: Vec<String>,
+) -> Option<Search> {
+    if spellings.is_empty() {
+        return Some(Search::Missing);
+    }
+    let mut found = Search::Unseen(Box::new(*before));
+    for spelling in spellings {
+        blocked_files::wait_for_entry(fd, &spelling);
+        let mode = match replace::open_again(fd, &on_disk(fd, &spelling)).and_then(fs::fstat) {
+            Err(Errno::NOENT) => continue,
+            stat => stat.ok()?.st_mode,
+        };
+        // Of two, one may be gone: some file systems ignore case.
+        if matches!(found, Search::Found(_)) {
+            return None;
+        }
+        if spelling != shown(wanted.as_bytes()) {
+            found = Search::Found(spelling);
+        } else if FileType::from_raw_mode(mode) != FileType::Symlink || directory.is_no_follow() {
+            found = Search::Found(wanted.to_owned());
+        }
+    }
+    Some(found)
+}
+
+/// Reads a directory that had the times `before`, and shows each entry to `each`.
+fn read(
+    fd: BorrowedFd<'_>,
+    known: &KnownNames,
+    directory: &RelPath,
+    wanted: &str,
+    before: &Statx,
+    mut each: impl FnMut(&[u8], FileType),
+) -> Result<Search> {
+    let by_short_name = name::may_be_short(wanted);
+    let may_be_mapped = by_short_name || has_stand_ins(wanted);
     let mut best: Option<String> = None;
     let mut short: Option<String> = None;
     let (mut bytes, mut has_appeared) = (0, false);
     replace::for_each_entry(fd, directory.as_str(), |raw, kind| {
-        names.add(raw);
+        each(raw, kind);
         bytes += ENTRY_BYTES + raw.len();
         let mapped = may_be_mapped.then(|| shown(raw));
         let raw = mapped.as_deref().map_or(raw, str::as_bytes);
@@ -359,7 +413,6 @@ fn search(
         }
         true
     })?;
-    known.learn(&stat, names);
     // The file that really has this name comes first.
     // The directory can change between two reads.
     let bytes_of_one_read = if known.is_remote() {
@@ -370,7 +423,7 @@ fn search(
     let exact = has_appeared.then(|| wanted.to_owned());
     Ok(match exact.or(best).or(short) {
         Some(name) => Search::Found(name),
-        None if bytes > bytes_of_one_read => Search::Unseen(Box::new(stat)),
+        None if bytes > bytes_of_one_read => Search::Unseen(Box::new(*before)),
         None => Search::Missing,
     })
 }
@@ -383,11 +436,24 @@ pub(super) fn for_each_name(
     mut each: impl FnMut(&str, FileType) -> bool,
 ) -> Result<bool> {
     replace::for_each_entry(fd, path, |raw, file_type| {
-        let name = shown(raw);
-        let is_covered =
-            name.len() != raw.len() && fs::statat(fd, &*name, AtFlags::SYMLINK_NOFOLLOW).is_ok();
-        is_covered || !name::is_speakable(&name) || each(&name, file_type)
+        speakable_name(fd, raw).is_none_or(|name| each(&name, file_type))
     })
+}
+
+/// The name that clients see of an entry, if they see it.
+pub(super) fn speakable_name<'a>(fd: BorrowedFd<'_>, raw: &'a [u8]) -> Option<Cow<'a, str>> {
+    let name = shown(raw);
+    let is_covered =
+        name.len() != raw.len() && fs::statat(fd, &*name, AtFlags::SYMLINK_NOFOLLOW).is_ok();
+    (!is_covered && name::is_speakable(&name)).then_some(name)
+}
+
+/// Tells whether listings leave out this kind of file.
+pub(super) const fn is_special(kind: FileType) -> bool {
+    matches!(
+        kind,
+        FileType::Fifo | FileType::Socket | FileType::CharacterDevice | FileType::BlockDevice
+    )
 }
 
 /// As `for_each_name` with every name that is not a dot name.

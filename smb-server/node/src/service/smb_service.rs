@@ -203,6 +203,7 @@ async fn serve_incarnation(
         storage.clone(),
     );
     server.memory.set_limit_mib(config.smb.buffer_memory_mib);
+    smb_backend::set_name_cache_bytes((usize::from(config.smb.buffer_memory_mib) << 20) / 4);
     storage.admission.attach(&server);
     server.set_peers(records.clone());
     server.secure_pipes(rpc.security(config, store));

@@ -365,6 +365,10 @@ impl BackendFile for InPlaceStream {
         self.no_directory()
     }
 
+    fn sorted_names(&self, _: smb_backend::ListStage) -> Result<smb_backend::SortedNames> {
+        self.no_directory()
+    }
+
     fn names(&self) -> Result<Vec<String>> {
         self.no_directory()
     }

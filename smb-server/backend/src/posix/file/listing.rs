@@ -1,9 +1,10 @@
 //! What a directory has: names, and an entry for each.
 
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::time::Instant;
 
 use rustix::{
-    fs::{self, AtFlags, FileType, Mode, OFlags},
+    fs::{self, AtFlags, Mode, OFlags},
     io::Errno,
 };
 
@@ -12,53 +13,65 @@ use super::{
         blocked_files,
         large::POINTER,
         mapped_names::{on_disk, shown_path},
+        names::STAMP,
         node::Node,
-        replace::{open_again, open_entry},
-        resolve::{DIRECTORY_NAMES_MAX, for_each_name, open_beneath},
+        replace::{for_each_entry, open_again, open_entry},
+        resolve::{DIRECTORY_NAMES_MAX, for_each_name, is_special, open_beneath},
     },
     PosixFile,
 };
 use crate::{
-    BackendError, DirEntry, Result,
+    BackendError, BackendFile as _, DirEntry, ListStage, Result, SortedNames,
     dosattrib::{self, DosAttrib},
     posix::stat::{STATX, is_symlink, read_growing},
     xname,
 };
 
 impl PosixFile {
-    /// The names in a directory, without those of special files.
-    pub(super) fn list_names(&self) -> Result<Vec<String>> {
+    /// Its own descriptor: the position of the shared one must not be moved.
+    fn open_for_listing(&self) -> Result<OwnedFd> {
         self.check_directory()?;
         if !self.node.readable {
             return Err(self.denied());
         }
-        // Its own descriptor: the position of the shared one must not be moved.
-        let fd = fs::openat(
-            &self.node.fd,
-            ".",
-            OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC,
-            Mode::empty(),
-        )
-        .map_err(|e| self.node.error("open", e))?;
-        let mut names = Vec::new();
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        fs::openat(&self.node.fd, ".", flags, Mode::empty()).map_err(|e| self.node.error("open", e))
+    }
+
+    fn too_many_names(&self) -> BackendError {
+        BackendError::TooLarge {
+            path: self.node.path.clone(),
+            what: "directory",
+        }
+    }
+
+    /// The names for a listing, from the cache if they are new enough there.
+    pub(super) fn list_sorted(&self, stage: ListStage) -> Result<SortedNames> {
+        let (fd, known, began) = (self.open_for_listing()?, &self.shared.names, Instant::now());
+        let stat = fs::statx(&fd, "", AtFlags::EMPTY_PATH, STAMP)
+            .map_err(|e| self.node.error("statx", e))?;
+        let is_shared = self.shared.capabilities.shared || self.inner_mount().is_some();
+        if let Some(names) = known.list(&stat, stage, is_shared) {
+            return Ok(names);
+        }
+        let mut reading = known.reading(began, stat);
+        for_each_entry(fd.as_fd(), &self.node.path, |raw, kind| {
+            reading.add(fd.as_fd(), raw, kind)
+        })?;
+        (known.learn_list(reading, is_shared)).ok_or_else(|| self.too_many_names())
+    }
+
+    /// The names in a directory, without those of special files.
+    pub(super) fn list_names(&self) -> Result<Vec<String>> {
+        let (fd, mut names) = (self.open_for_listing()?, Vec::new());
         let has_duplicates = for_each_name(fd.as_fd(), &self.node.path, |name, file_type| {
-            let special = matches!(
-                file_type,
-                FileType::Fifo
-                    | FileType::Socket
-                    | FileType::CharacterDevice
-                    | FileType::BlockDevice
-            );
-            if !special {
+            if !is_special(file_type) {
                 names.push(name.to_owned());
             }
             names.len() <= DIRECTORY_NAMES_MAX
         })?;
         if names.len() > DIRECTORY_NAMES_MAX {
-            return Err(BackendError::TooLarge {
-                path: self.node.path.clone(),
-                what: "directory",
-            });
+            return Err(self.too_many_names());
         }
         if has_duplicates {
             names.sort_unstable();

@@ -333,6 +333,13 @@ impl BackendFile for OverlayFile {
         self.overlay.names_of(&self.item)
     }
 
+    fn sorted_names(&self, _: crate::ListStage) -> Result<crate::SortedNames> {
+        Ok(crate::SortedNames {
+            list: Arc::new(self.names()?.iter().collect()),
+            cached_at: None,
+        })
+    }
+
     fn entry(&self, name: &str) -> Result<Option<DirEntry>> {
         let Some(item) = self.listed(name)? else {
             return Ok(None);
