@@ -263,6 +263,42 @@ async fn a_directory_that_moves_finds_what_is_open_beneath_it() {
     assert_eq!(cluster.run(3, rename).await, Outcome::Done);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_that_is_opened_once_is_locked_locally_beside_many_recorded_locks() {
+    let cluster = Cluster::new(3, ClusterOptions::default()).await;
+    let (at, _elsewhere) = (cluster.session(1, 2).await, cluster.session(2, 3).await);
+    let (open, by) = (cluster.opened(caching(at, 1)).await.open, at.incarnation);
+    let lock = |offsets: std::ops::Range<u64>| Command::Lock {
+        open,
+        elements: Vec::from_iter(offsets.map(|offset| ByteRangeLock {
+            offset,
+            length: 1,
+            exclusive: true,
+        })),
+        fail_immediately: true,
+        sequence: None,
+        by,
+    };
+    assert_eq!(cluster.run(2, lock(0..3000)).await, Outcome::LockGranted);
+    let unlock = |offset| Command::Unlock {
+        open,
+        ranges: vec![(offset, 1)],
+        sequence: None,
+        by,
+    };
+    let until_local = async {
+        let mut is_local = false;
+        while !is_local {
+            assert_eq!(cluster.run(2, lock(3000..3001)).await, Outcome::LockGranted);
+            is_local = (cluster.store(2)).with_state(|state| state.is_locked_here(file(1)));
+            assert_eq!(cluster.run(2, unlock(1500)).await, Outcome::Done);
+            assert_eq!(cluster.run(2, unlock(3000)).await, Outcome::Done);
+            assert_eq!(cluster.run(2, lock(1500..1501)).await, Outcome::LockGranted);
+        }
+    };
+    timeout(SOON, until_local).await.unwrap();
+}
+
 /// Locks of a file that no other node has open cost no entry, and another node's client meets them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_are_in_no_log_until_another_node_opens_the_file() {

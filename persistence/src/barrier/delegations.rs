@@ -265,6 +265,14 @@ impl Proposer {
                 Command::RenameIntent { open, by, .. } => Some((*open, *by)),
                 _ => None,
             };
+            if let Command::Lock {
+                open,
+                sequence: None,
+                ..
+            } = command
+            {
+                self.note_locked(open);
+            }
             let command = match folder.filter(|_| self.node.with_state(State::blocks_files)) {
                 Some(folder) => Command::InFolder(folder, Box::new(command)),
                 None => command,
@@ -323,6 +331,20 @@ impl Proposer {
             (has_holder, all_are_free)
         });
         if !has_holder && !is_persistent && (self.local.saw(grant.file) || all_are_free) {
+            self.local.wake.notify_one();
+        }
+    }
+
+    /// So may a file that is locked here again and again, and is open at no other node.
+    fn note_locked(&self, open: OpenId) {
+        let file = self.node.with_state(|state| {
+            let open = state.open(open).filter(|open| !open.is_persistent())?;
+            let file =
+                (open.file).filter(|file| state.delegates() && state.holder_of(*file).is_none())?;
+            let mut owners = state.profiles(file).map(|it| it.owner);
+            (owners.all(|it| it.is_some_and(|(node, _)| node == self.node.id))).then_some(file)
+        });
+        if file.is_some_and(|file| self.local.saw(file)) {
             self.local.wake.notify_one();
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use persistence_model::{Command, FileKey, LeaseId};
 use smb_backend::RelPath;
+use smb_types::LeaseState;
 use tokio::runtime::Handle;
 
 use crate::{
@@ -123,7 +124,9 @@ fn cached_parents(
             let parent = parent.to_smb();
             let mut keys = state.files_at(share.share_id, &parent);
             keys.retain(|key| {
-                let leased = state.opens_where(*key, |open| open.lease.is_some());
+                let leased = state.opens_where(*key, |open| {
+                    (open.lease).is_some_and(|lease| lease.state != LeaseState::NONE)
+                });
                 let mut leases = leased.filter_map(|open| open.lease);
                 !cached.contains(key) && leases.any(|it| by.is_none_or(|by| by.key != it.key))
             });

@@ -6,10 +6,10 @@ use crate::arbiter::close::{Loss, outlives};
 use crate::command::{Command, IoKind, lock};
 use crate::id::{Incarnation, LogTime, OpenId};
 use crate::outcome::Outcome;
-use crate::record::{Open, OpenState};
+use crate::record::{Open, OpenState, lock_page::LockPages};
 use crate::state::State;
 
-/// An open with more locks has them in the records.
+/// An open with more local locks has them recorded.
 const LOCAL_LOCKS_MAX: usize = 1024;
 
 impl State {
@@ -32,7 +32,8 @@ impl State {
                 if self.open(open)?.is_posix() {
                     return None;
                 }
-                let is_few = self.lock_count(open) + elements.len() <= LOCAL_LOCKS_MAX;
+                let held = self.local_locks_of(open).map_or(0, LockPages::len);
+                let is_few = held + elements.len() <= LOCAL_LOCKS_MAX;
                 if !is_few || !permit.is_settled || !self.may_lock_here(open, by, permit) {
                     return None;
                 }
@@ -49,11 +50,12 @@ impl State {
                 by,
             } => {
                 self.local_locks_of(open)?;
-                let mut recorded = self.recorded_locks(open);
-                if recorded.any(|lock| ranges.contains(&(lock.offset, lock.length))) {
+                if ranges
+                    .iter()
+                    .any(|range| self.has_recorded_lock(open, *range))
+                {
                     return None;
                 }
-                drop(recorded);
                 Some(self.apply_locally(now, |state, fx| {
                     lock::unlock(state, fx, open, ranges, None, by)
                 }))

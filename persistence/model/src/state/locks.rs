@@ -62,6 +62,14 @@ impl State {
         in_record.chain(in_pages.flat_map(|pages| pages.iter()))
     }
 
+    /// Whether the log knows a lock of an open on exactly this range.
+    pub(crate) fn has_recorded_lock(&self, open: OpenId, (offset, length): (u64, u64)) -> bool {
+        let in_record = self.opens.get(&open).into_iter().flat_map(|o| &o.locks);
+        let pages = self.lock_pages.get(&open).into_iter();
+        let mut near = in_record.chain(pages.flat_map(|pages| pages.near(offset, length)));
+        near.any(|lock| (lock.offset, lock.length) == (offset, length))
+    }
+
     /// How many locks an open has.
     #[must_use]
     pub fn lock_count(&self, open: OpenId) -> usize {

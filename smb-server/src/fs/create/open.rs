@@ -24,7 +24,7 @@ use smb_types::{AccessMask, CreateAction, CreateDisposition, CreateOptions, Leas
 
 pub(super) use self::refused_replay::refuse;
 
-use self::create_guid::{caching_of_first_try, is_known_replay, refuse_second};
+use self::create_guid::{caching_of_first_try, end_replays, is_known_replay, refuse_second};
 use super::{
     Opened,
     backend_handle::BackendHandle,
@@ -130,6 +130,7 @@ pub(super) async fn open(
     params: &CreateParams,
     done: &OnceLock<FileOp>,
 ) -> Result<Opened, Refusal> {
+    end_replays(caller, params).await?;
     refuse_second(caller, params)?;
     let is_known = is_known_replay(caller, params);
     let mut attempt = OpenAttempt {

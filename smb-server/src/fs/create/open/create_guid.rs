@@ -1,6 +1,8 @@
 //! Recognizes a CREATE by its CreateGuid: a replay, or a second use of the same one.
 
-use persistence_model::OpenState;
+use std::sync::atomic::Ordering;
+
+use persistence_model::{Command, OpenId, OpenState};
 use smb_types::{LeaseState, NtStatus};
 
 use crate::{
@@ -8,6 +10,33 @@ use crate::{
     fs::{Caller, create::CreateParams},
     store::StoreExt as _,
 };
+
+/// Records that the opens with this CreateGuid have been used, and so answer no replay.
+// MS-SMB2 3.3.5.2.10
+// A client that has used its handle sends no replay, so an entry for each open would be wasted.
+pub(super) async fn end_replays(
+    caller: &mut dyn Caller,
+    params: &CreateParams,
+) -> Result<(), Refusal> {
+    let Some(create_guid) = params.create_guid else {
+        return Ok(());
+    };
+    let server = caller.server();
+    let eligible: Vec<OpenId> = server.store.with_state(|state| {
+        let known = state.opens_by_create_guid(create_guid);
+        (known
+            .filter(|open| open.replay_eligible)
+            .map(|open| open.id))
+        .collect()
+    });
+    for open in eligible {
+        if (server.open(open)).is_some_and(|it| !it.replay_eligible.load(Ordering::Acquire)) {
+            let by = server.store.incarnation();
+            Box::pin(server.propose(Command::EndReplay { open, by })).await?;
+        }
+    }
+    Ok(())
+}
 
 /// The name of a CREATE that has been answered cannot be used for another one; that comes before
 /// whatever the second one would meet.
