@@ -3,17 +3,24 @@
 
 use std::time::Duration;
 
+use persistence_model::ShareOption;
 use smb_proto::{
     Command, HEADER_SIZE,
     message::{
         create::CreateRequest,
         echo::EchoRequest,
         read::{ReadRequest, ReadResponse},
+        write::WriteRequest,
     },
 };
 use smb_types::{AccessMask, CreateDisposition, Dialect, FileId, NtStatus, ShareAccess};
 
-use crate::rig::{Rig, machine::Machine};
+use tokio::time::Instant;
+
+use crate::rig::{
+    Rig,
+    machine::{Machine, plain},
+};
 
 const MIB: usize = 1 << 20;
 const ALICE: (&str, &str) = ("alice", "secret");
@@ -146,7 +153,7 @@ async fn unfinished_writes_stay_within_their_users_share() {
         client.send_bytes(&prefix).await.unwrap();
         stalled.push(client);
     }
-    assert_eq!(used_when_idle(&rig).await / (8 * MIB), 4);
+    assert_eq!(used_when_idle(&rig).await / (8 * MIB), 2);
     let Reader(mut other, file) = Reader::new(&rig, BOB).await;
     other.write(file, 0, &[1; 64 << 10]).await.unwrap();
     assert!(
@@ -155,4 +162,66 @@ async fn unfinished_writes_stay_within_their_users_share() {
     );
     drop(stalled);
     assert_eq!(used_when_idle(&rig).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quick_client_reads_at_once_beside_users_who_hold_all_other_memory() {
+    let (rig, mut slow) = (rig_with(128), Vec::new());
+    for user in [ALICE, BOB].repeat(12) {
+        let mut reader = Reader::new(&rig, user).await;
+        // The first responses take long, which tells the node that this client is slow.
+        let ids = reader.ask(1, 2 * MIB).await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        reader.fetch(ids, 2 * MIB).await;
+        slow.push(reader);
+    }
+    for reader in &mut slow {
+        for _ in 0..4 {
+            reader.ask(1, 2 * MIB).await;
+        }
+    }
+    assert!(used_when_idle(&rig).await >= 16 * MIB);
+    let (mut disk, began) = (Reader::new(&rig, BOB).await, Instant::now());
+    for _ in 0..8 {
+        let ids = disk.ask(1, MIB).await;
+        disk.fetch(ids, MIB).await;
+    }
+    assert!(began.elapsed() < Duration::from_millis(100));
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_that_wait_for_a_rate_limit_hold_up_no_other_share_of_their_connection() {
+    let rig = rig_with(128);
+    rig.set_option("plain", ShareOption::BytesPerSecond(MIB as u64));
+    let Reader(mut machine, limited) = Reader::new(&rig, ALICE).await;
+    let limited_tree = machine.client.tree_id;
+    machine.client.tree("data").await;
+    let other = machine.create(&plain("other")).await.unwrap();
+    let other_tree = std::mem::replace(&mut machine.client.tree_id, limited_tree);
+    let (began, mut ids) = (Instant::now(), Vec::new());
+    for _ in 0..32 {
+        let write = WriteRequest {
+            file_id: limited,
+            data: vec![7; MIB].into(),
+            ..WriteRequest::default()
+        };
+        let client = &mut machine.client;
+        let mut header = client.header(Command::Write);
+        header.credit_charge = 16;
+        client.next_id += 15;
+        ids.push(header.message_id);
+        let message = client.encode(header, |out| write.encode(out));
+        client.send_raw(&message).await;
+    }
+    machine.client.tree_id = other_tree;
+    machine.write(other, 0, &[1; 64 << 10]).await.unwrap();
+    assert!(
+        began.elapsed() < Duration::from_secs(1),
+        "{:?}",
+        began.elapsed()
+    );
+    for id in ids {
+        assert_eq!(machine.answer(id).await.1.0.status(), NtStatus::SUCCESS);
+    }
+    assert!(began.elapsed() > Duration::from_secs(29), "the limit holds");
 }

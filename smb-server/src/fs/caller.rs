@@ -7,11 +7,11 @@ use smb_types::{Dialect, FileId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::parent_lease::Changes;
+use super::{parent_lease::Changes, throttle::Debt};
 use crate::{
     access::Asker,
     error::Refusal,
-    state::{Connection, Server, Session, TreeConnect},
+    state::{Connection, Server, Session, TreeConnect, memory_budget::Account},
 };
 
 /// What an operation knows of the request that it serves. No message is visible through it.
@@ -59,6 +59,15 @@ pub(crate) trait Caller: Send + Sync {
 
     /// The client has more requests in flight than the storage takes: it gets fewer credits.
     fn slow_down(&mut self);
+
+    /// The memory budget that would gain if the request were served before its turn at a rate
+    /// limit. None: it holds no data, or its response cannot wait instead.
+    fn payload_account(&self) -> Option<Arc<Account>> {
+        None
+    }
+
+    /// The request was served before its turn: its response waits for that.
+    fn delay_response(&mut self, _: Debt) {}
 
     /// The request has produced this handle.
     fn opened(&mut self, file_id: FileId);

@@ -35,7 +35,10 @@ pub(super) fn step_bytes(share: &Share) -> Option<u64> {
 ///
 /// # Errors
 /// CANCELLED.
-pub(crate) async fn admit_request(caller: &mut dyn Caller, share: &Share) -> Result<(), Refusal> {
+pub(crate) async fn admit_request(
+    caller: &mut dyn Caller,
+    share: &Arc<Share>,
+) -> Result<(), Refusal> {
     let usage = Usage {
         bytes: 0,
         operations: 1,
@@ -47,7 +50,7 @@ pub(crate) async fn admit_request(caller: &mut dyn Caller, share: &Share) -> Res
 /// closed. `has_waited`: the request is counted as throttled already.
 pub(super) async fn admit_bytes(
     caller: &mut dyn Caller,
-    share: &Share,
+    share: &Arc<Share>,
     bytes: u64,
     ended: &CancellationToken,
     has_waited: &mut bool,
@@ -64,13 +67,17 @@ pub(super) async fn admit_bytes(
 
 async fn admit(
     caller: &mut dyn Caller,
-    share: &Share,
+    share: &Arc<Share>,
     usage: Usage,
     ended: &CancellationToken,
     has_waited: &mut bool,
 ) -> Result<(), Refusal> {
     let (throttle, server) = (&share.live.throttle, Arc::clone(caller.server()));
     let moves_data = usage.bytes > 0;
+    let take = || {
+        throttle.take(usage, Instant::now());
+        server.has_usage_to_report.notify_one();
+    };
     let turn = async {
         // Requests without data do not queue behind those with data.
         let _first = if moves_data {
@@ -84,22 +91,59 @@ async fn admit(
             }
             tokio::time::sleep_until(until.min(Instant::now() + WAIT_SHORT)).await;
         }
-        throttle.take(usage, Instant::now());
-        server.has_usage_to_report.notify_one();
+        take();
+    };
+    // A waiting WRITE would keep the requests behind it in the socket, also those of other shares.
+    let account = caller.payload_account();
+    let early = async {
+        account.as_ref()?.is_wanted().await;
+        take();
+        Some(throttle.closed_until(moves_data, Instant::now()))
     };
     let cancelled = caller.cancelled();
     let mut turn = pin!(async {
         tokio::select! {
             biased;
-            () = turn => Ok(()),
+            () = turn => Ok(None),
+            Some(until) = early => Ok(until),
             () = ended.cancelled() => Err(Refusal::new(NtStatus::FILE_CLOSED, "closed while it waited")),
             () = cancelled.cancelled() => Err(Refusal::new(NtStatus::CANCELLED, "cancelled while it waited")),
         }
     });
-    if let Ok(result) = tokio::time::timeout(WAIT_SHORT, &mut turn).await {
-        return result;
+    let owed_until = match tokio::time::timeout(WAIT_SHORT, &mut turn).await {
+        Ok(result) => result?,
+        Err(_) => {
+            // Where too many are asynchronous already, it waits as before.
+            _ = caller.begin_wait().await;
+            turn.await?
+        }
+    };
+    if let Some(until) = owed_until {
+        caller.delay_response(Debt {
+            share: Arc::clone(share),
+            moves_data,
+            until,
+        });
     }
-    // Where too many are asynchronous already, it waits as before.
-    _ = caller.begin_wait().await;
-    turn.await
+    Ok(())
+}
+
+/// What a request owes that has passed a limit before its turn.
+#[derive(Debug)]
+pub(crate) struct Debt {
+    share: Arc<Share>,
+    moves_data: bool,
+    until: Instant,
+}
+
+impl Debt {
+    /// Waits until the limit has caught up with the request, or has changed.
+    pub(crate) async fn paid(&self) {
+        let throttle = &self.share.live.throttle;
+        while Instant::now() < self.until
+            && (throttle.closed_until(self.moves_data, Instant::now())).is_some()
+        {
+            tokio::time::sleep_until(self.until.min(Instant::now() + WAIT_SHORT)).await;
+        }
+    }
 }

@@ -73,7 +73,7 @@ pub(crate) async fn take_in(
     if matches!(MessageKind::of(&bytes), Ok(MessageKind::Compressed)) {
         let length = Agreement::decompressed_length(&bytes).unwrap_or(0);
         let length = length.min(message_bytes_max(connection));
-        memory = memory::for_reader(server, connection, Pool::Decompressed, length).await?;
+        memory = memory::for_reader(server, connection, &[Pool::Decompressed], length).await?;
         bytes = decompress(connection, &bytes)?;
     }
     let mut headers = split(&bytes)?;

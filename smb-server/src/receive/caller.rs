@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use smb_proto::Command;
 use smb_types::{Dialect, FileId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -10,8 +11,11 @@ use tokio_util::sync::CancellationToken;
 use super::RequestContext;
 use crate::{
     error::Refusal,
-    fs::{Caller, parent_lease::Changes},
-    state::{Connection, Server, Session, TreeConnect},
+    fs::{Caller, parent_lease::Changes, throttle::Debt},
+    state::{
+        Connection, Server, Session, TreeConnect,
+        memory_budget::{Account, Pool},
+    },
 };
 
 impl Caller for RequestContext {
@@ -81,6 +85,17 @@ impl Caller for RequestContext {
 
     fn slow_down(&mut self) {
         self.is_overloading = true;
+    }
+
+    fn payload_account(&self) -> Option<Arc<Account>> {
+        let is_long = (self.memory.as_ref()).is_some_and(|it| it.pool() != Pool::ShortRequests);
+        let is_write = self.header.command == Command::Write && self.is_last;
+        let account = self.connection.memory.get();
+        account.filter(|_| is_long && is_write).cloned()
+    }
+
+    fn delay_response(&mut self, debt: Debt) {
+        self.debt = Some(Box::new(debt));
     }
 
     fn opened(&mut self, file_id: FileId) {

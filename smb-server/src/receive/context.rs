@@ -120,6 +120,8 @@ pub struct RequestContext {
     pub(crate) permit: Option<OwnedSemaphorePermit>,
     /// The message's part of the memory budget.
     pub(crate) memory: Option<Reservation>,
+    /// The request has passed a rate limit early, to free that memory.
+    pub(crate) debt: Option<Box<crate::fs::throttle::Debt>>,
     /// The request has waited long for a storage that is busy.
     pub(crate) is_overloading: bool,
     /// Set by [`Self::disconnect`].
@@ -278,12 +280,10 @@ impl RequestContext {
     /// mistake from now on.
     // MS-SMB2 3.3.5.2.10 and the messages' own sections
     // The first use only; it is not waited for, since a replay that is answered once too often does
-    // no harm.
+    // no harm. The records hear of other handles when their CreateGuid comes again.
     fn end_replay(&self, open: &Open) {
-        if open
-            .replay_eligible
-            .swap(false, std::sync::atomic::Ordering::AcqRel)
-        {
+        let was_eligible = (open.replay_eligible).swap(false, std::sync::atomic::Ordering::AcqRel);
+        if was_eligible && open.is_persistent {
             let (server, open) = (Arc::clone(&self.server), open.open_id);
             tokio::spawn(async move {
                 let command = persistence_model::Command::EndReplay {

@@ -3,6 +3,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use smb_proto::Command;
 use smb_types::NtStatus;
 use tokio::time::{sleep, timeout};
@@ -10,8 +11,9 @@ use tokio::time::{sleep, timeout};
 use super::{RequestContext, carry_out::data_bytes, context::SILENCE_MAX};
 use crate::{
     error::{Disconnect, Refusal},
+    fs::throttle::Debt,
     state::{
-        Connection, Server,
+        Connection, Server, Share,
         memory_budget::{Account, Pool, Reservation},
     },
 };
@@ -29,28 +31,28 @@ pub(crate) async fn for_message(
     connection: &Connection,
     length: usize,
 ) -> Result<Option<Reservation>, Disconnect> {
-    let pool = match length {
-        ..=SHORT_BYTES_MAX => Pool::ShortRequests,
-        _ => Pool::LongRequests,
+    let pools: &[Pool] = match length {
+        ..=SHORT_BYTES_MAX => &[Pool::ShortRequests],
+        _ => &[Pool::LongRequests, Pool::FastRequests],
     };
-    for_reader(server, connection, pool, length).await
+    for_reader(server, connection, pools, length).await
 }
 
 /// Reserves memory while the connection's further messages stay in its socket.
 pub(super) async fn for_reader(
     server: &Server,
     connection: &Connection,
-    pool: Pool,
+    pools: &[Pool],
     length: usize,
 ) -> Result<Option<Reservation>, Disconnect> {
     let Some(account) = account(server, connection) else {
         return Ok(None);
     };
     let bytes = length + BOOKKEEPING_BYTES;
-    if let Some(reserved) = account.try_reserve(pool, bytes) {
+    if let Some(reserved) = account.try_reserve(pools, bytes) {
         return Ok(Some(reserved));
     }
-    let reserved = Box::pin(timeout(UNREAD_MAX, account.reserve(pool, bytes))).await;
+    let reserved = Box::pin(timeout(UNREAD_MAX, account.reserve(pools, bytes))).await;
     reserved.map(Some).map_err(|_| {
         tracing::warn!(address = %connection.peer.ip(), "connection closed after a minute without memory for its requests: check for a hung share, or raise smb.buffer_memory_mib");
         Disconnect::because("no memory for a request")
@@ -66,7 +68,8 @@ pub(super) async fn for_response(ctx: &mut RequestContext) -> Result<Option<Rese
     let Some(account) = account(&ctx.server, &ctx.connection).filter(|_| bytes > 0) else {
         return Ok(None);
     };
-    if let Some(reserved) = account.try_reserve(Pool::Responses, bytes) {
+    let held = account.try_reserve(&[Pool::Responses], bytes);
+    if let Some(reserved) = held.or_else(|| account.try_reserve(response_pools(ctx), bytes)) {
         return Ok(Some(reserved));
     }
     let account = Arc::clone(account);
@@ -83,7 +86,7 @@ async fn wait(
         ctx.flush_finished().await?;
     }
     let cancelled = ctx.cancelled();
-    let mut reserving = pin!(account.reserve(Pool::Responses, bytes));
+    let mut reserving = pin!(account.reserve(response_pools(ctx), bytes));
     loop {
         tokio::select! {
             biased;
@@ -101,6 +104,28 @@ async fn wait(
                 return Ok(reserved);
             }
         }
+    }
+}
+
+/// Frees the data of a WRITE that has passed a rate limit early, and then waits for its turn.
+pub(super) async fn release_and_wait(ctx: &mut RequestContext, debt: &Debt) {
+    let fixed_part = ctx.message.len().min(SHORT_BYTES_MAX);
+    ctx.message = Bytes::copy_from_slice(&ctx.message[..fixed_part]);
+    (ctx.memory, ctx.counted) = (None, None);
+    let ended = &ctx.connection.ended;
+    ended.run_until_cancelled(debt.paid()).await;
+}
+
+/// A request that its share will keep waiting stays out of the fast lane.
+fn response_pools(ctx: &RequestContext) -> &'static [Pool] {
+    let is_slow = |share: &Share| {
+        share.features().has_limits()
+            || (share.io.as_ref()).is_some_and(|io| io.is_hung_since().is_some())
+    };
+    if ctx.tree.as_ref().is_some_and(|tree| is_slow(&tree.share)) {
+        &[Pool::Responses]
+    } else {
+        &[Pool::Responses, Pool::FastResponses]
     }
 }
 

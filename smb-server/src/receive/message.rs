@@ -100,12 +100,12 @@ async fn answer(
     let mut refusal = Ok(());
     let verified = evaluated(verified.filter_map(|it| it.map_err(|e| refusal = Err(e)).ok()));
     refusal?;
-    let bytes = bytes.freeze();
+    let mut bytes = bytes.freeze();
     let last = elements.len().saturating_sub(1);
     let mut ctx: Option<RequestContext> = None;
     let mut held = (permit, memory);
     for (index, (element, verified)) in elements.into_iter().zip(verified).enumerate() {
-        let message = bytes.slice(element.range);
+        let message = slice_of(&mut bytes, element.range, index == last);
         // MS-SMB2 3.3.5.2.7.1
         // An unrelated request takes nothing over from those before it, and neither do those
         // related to it.
@@ -185,6 +185,14 @@ fn span_of(ctx: &RequestContext) -> tracing::Span {
     tracing::debug_span!("request", client = %ctx.connection.peer, id = ctx.header.message_id)
 }
 
+/// The last request alone keeps the message's memory, so that it can free it early.
+fn slice_of(message: &mut Bytes, range: std::ops::Range<usize>, is_last: bool) -> Bytes {
+    match is_last {
+        true => std::mem::take(message).slice(range),
+        false => message.slice(range),
+    }
+}
+
 fn new_context(
     server: &Arc<Server>,
     connection: &Arc<Connection>,
@@ -214,6 +222,7 @@ fn new_context(
         silent_until: None,
         permit,
         memory,
+        debt: None,
         is_overloading: false,
         doom: None,
     }
@@ -273,9 +282,12 @@ async fn one(ctx: &mut RequestContext) -> Result<(), Disconnect> {
         let sent = Box::pin(ctx.flush_finished()).await;
         sent.map_err(|refusal| Disconnect::because(refusal.because))?;
     }
+    let bytes = (ctx.message.len() as u64, response.body().len() as u64);
+    if let Some(debt) = ctx.debt.take() {
+        Box::pin(memory::release_and_wait(ctx, &debt)).await;
+    }
     // Nothing is said while another node may already speak for this one.
     hold(ctx).await?;
-    let bytes = (ctx.message.len() as u64, response.body().len() as u64);
     queue(ctx, response, key);
     count(ctx, bytes, ctx.server.clock.instant() - started);
     ctx.counted = None;

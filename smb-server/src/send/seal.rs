@@ -43,6 +43,14 @@ impl Outgoing {
     }
 }
 
+impl Outgoing {
+    fn memory_in_transfer(&mut self) -> Option<crate::state::memory_budget::Reservation> {
+        let mut memory = self.response.memory.take()?;
+        memory.begin_transfer();
+        Some(memory)
+    }
+}
+
 /// Makes the frame of one message (a compound if there are several). With `seal` the whole is
 /// encrypted with that session's keys.
 pub(crate) fn frame(
@@ -54,7 +62,7 @@ pub(crate) fn frame(
     let last = outgoing.len() - 1;
     let mut parts = Vec::with_capacity(outgoing.len());
     let invalidate = outgoing.iter().find_map(|one| one.response.invalidate);
-    let mut memory = outgoing.iter_mut().flat_map(|it| it.response.memory.take());
+    let mut memory = outgoing.iter_mut().flat_map(Outgoing::memory_in_transfer);
     let memory = (memory.next(), memory.collect());
     let receipt = (outgoing.iter_mut().rev()).find_map(|it| it.response.receipt.take());
     let mut traced = trace::begin(connection);

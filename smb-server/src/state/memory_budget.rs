@@ -1,8 +1,9 @@
 //! The node's budget for the memory of requests and responses (docs/design/data-path.md).
 //!
 //! A buffer is counted at three levels: its connection, its user and the node. A reservation that
-//! fits takes no lock. Knows nothing of what messages mean.
+//! fits takes no lock that connections share. Knows nothing of what messages mean.
 
+mod pace;
 #[cfg(test)]
 mod tests;
 
@@ -17,7 +18,9 @@ use std::{
 
 use parking_lot::Mutex;
 use smb_types::Sid;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
+
+use self::pace::{FIRST_WINDOW_BYTES, Pace};
 
 /// What a connection may hold in each pool outside the budget. Its small requests continue while
 /// the budget is used up, and touch no counter that other connections share.
@@ -34,16 +37,33 @@ pub(crate) enum Pool {
     LongRequests,
     Decompressed,
     Responses,
+    /// The fast lanes. They stand in for the two pools of data, for connections that move data
+    /// quickly, so slow clients cannot hold all memory.
+    FastRequests,
+    FastResponses,
 }
 
-const POOLS: usize = 4;
+const POOLS: usize = 6;
 
 impl Pool {
     const fn eighths(self) -> usize {
         match self {
-            Self::ShortRequests | Self::Decompressed => 1,
-            Self::LongRequests | Self::Responses => 3,
+            Self::LongRequests | Self::Responses => 2,
+            _ => 1,
         }
+    }
+
+    /// The index of the direction whose pace concerns the pool.
+    const fn direction(self) -> Option<usize> {
+        match self {
+            Self::LongRequests | Self::FastRequests => Some(0),
+            Self::Responses | Self::FastResponses => Some(1),
+            Self::ShortRequests | Self::Decompressed => None,
+        }
+    }
+
+    const fn is_fast_lane(self) -> bool {
+        matches!(self, Self::FastRequests | Self::FastResponses)
     }
 }
 
@@ -74,6 +94,8 @@ type Usages = [Usage; POOLS];
 pub struct MemoryBudget {
     limit_bytes: AtomicUsize,
     node: Usages,
+    /// A connection that holds no request waits for the memory of one.
+    wanted: Notify,
     /// Used once for each connection.
     users: Mutex<BTreeMap<Option<Sid>, Weak<Usages>>>,
 }
@@ -83,6 +105,7 @@ impl Default for MemoryBudget {
         Self {
             limit_bytes: AtomicUsize::new(usize::from(Self::DEFAULT_MIB) << 20),
             node: Usages::default(),
+            wanted: Notify::new(),
             users: Mutex::default(),
         }
     }
@@ -117,6 +140,8 @@ impl MemoryBudget {
             user,
             connection: Usages::default(),
             allowance: Usages::default(),
+            paces: Default::default(),
+            wanted: Notify::new(),
         })
     }
 }
@@ -129,13 +154,21 @@ pub(crate) struct Account {
     user: Arc<Usages>,
     connection: Usages,
     allowance: Usages,
+    paces: [Mutex<Pace>; 2],
+    /// The connection waits for the memory of its next request.
+    wanted: Notify,
 }
 
 impl Account {
-    /// Reserves memory if it is available, and no earlier request waits for it.
-    pub(crate) fn try_reserve(self: &Arc<Self>, pool: Pool, bytes: usize) -> Option<Reservation> {
+    /// Reserves memory in the first of some pools where it is available, and no earlier request
+    /// waits for it.
+    pub(crate) fn try_reserve(self: &Arc<Self>, of: &[Pool], bytes: usize) -> Option<Reservation> {
+        of.iter().find_map(|pool| self.try_in(*pool, bytes))
+    }
+
+    fn try_in(self: &Arc<Self>, pool: Pool, bytes: usize) -> Option<Reservation> {
         let mut held = Reservation::empty(self, pool, bytes);
-        if self.take(Level::Allowance, pool, bytes) {
+        if !pool.is_fast_lane() && self.take(Level::Allowance, pool, bytes) {
             held.levels = &[Level::Allowance];
             return Some(held);
         }
@@ -149,9 +182,15 @@ impl Account {
         Some(held)
     }
 
-    /// Waits for memory, in the order of arrival at each level. The wait can be dropped.
-    pub(crate) async fn reserve(self: &Arc<Self>, pool: Pool, bytes: usize) -> Reservation {
+    /// Waits for memory in any of some pools. The wait can be dropped.
+    pub(crate) async fn reserve(self: &Arc<Self>, of: &[Pool], bytes: usize) -> Reservation {
         metrics::counter!(crate::metrics::BUFFER_WAITS).increment(1);
+        let waits = of.iter().map(|pool| Box::pin(self.wait_in(*pool, bytes)));
+        futures::future::select_all(waits).await.0
+    }
+
+    /// Waits in the order of arrival at each level.
+    async fn wait_in(self: &Arc<Self>, pool: Pool, bytes: usize) -> Reservation {
         let mut held = Reservation::empty(self, pool, bytes);
         for (index, level) in LEVELS.iter().enumerate() {
             let usage = self.usage(*level, pool);
@@ -159,12 +198,27 @@ impl Account {
                 let _waiter = Waiter::at(usage);
                 let _turn = usage.turn.lock().await;
                 while !self.take(*level, pool, bytes) {
+                    if matches!(pool, Pool::LongRequests | Pool::Decompressed) {
+                        match level {
+                            Level::Connection => self.wanted.notify_one(),
+                            _ => self.budget.wanted.notify_one(),
+                        }
+                    }
                     _ = tokio::time::timeout(RECHECK, usage.released.notified()).await;
                 }
             }
             held.levels = &LEVELS[..=index];
         }
         held
+    }
+
+    /// Returns, to one request at a time, when the memory of a long request is needed for another.
+    pub(crate) async fn is_wanted(&self) {
+        tokio::select! {
+            biased;
+            () = self.wanted.notified() => {}
+            () = self.budget.wanted.notified() => {}
+        }
     }
 
     /// Tells whether the connection has asked for more than its share.
@@ -187,8 +241,18 @@ impl Account {
         let size = || self.budget.limit_bytes.load(SeqCst) / 8 * pool.eighths();
         // The last quarter is for users that hold nothing.
         let free = || (size() / 4 * 3).saturating_sub(used(Level::Node));
+        let is_in_window = |own: usize| {
+            let pace = pool.direction().filter(|_| pool.is_fast_lane());
+            pace.is_none_or(|direction| {
+                let window = self.paces[direction].lock().window_bytes();
+                // A connection that is not known to be slow may try one longer message.
+                let may_try = own == 0 && window >= FIRST_WINDOW_BYTES;
+                own + bytes <= window || (may_try && used(Level::Node) + bytes <= size() / 2)
+            })
+        };
         let fits = |own: usize| match level {
             Level::Allowance => own + bytes <= ALLOWANCE_BYTES,
+            Level::Connection if !is_in_window(own) => false,
             _ if own == 0 => true,
             Level::Connection => own + used(Level::User) + bytes <= free(),
             // The larger share leaves room for the user's connections that hold nothing.
@@ -235,6 +299,8 @@ pub(crate) struct Reservation {
     bytes: usize,
     /// The levels at which it is counted.
     levels: &'static [Level],
+    /// Since when its buffer waits for the client.
+    in_transfer: Option<Instant>,
 }
 
 impl Reservation {
@@ -244,16 +310,30 @@ impl Reservation {
             pool,
             bytes,
             levels: &[],
+            in_transfer: None,
         }
     }
 
     pub(crate) const fn pool(&self) -> Pool {
         self.pool
     }
+
+    /// From now until [`Self::end_transfer`] or the release, only the client's speed keeps it.
+    pub(crate) fn begin_transfer(&mut self) {
+        self.in_transfer = (self.levels.len() == LEVELS.len()).then(Instant::now);
+    }
+
+    pub(crate) fn end_transfer(&mut self) {
+        if let Some((began, direction)) = self.in_transfer.take().zip(self.pool.direction()) {
+            let pace = &self.account.paces[direction];
+            pace.lock().moved(self.bytes, began, Instant::now());
+        }
+    }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
+        self.end_transfer();
         // The node comes first, because the share of a waiter below depends on it.
         for level in self.levels.iter().rev() {
             let usage = self.account.usage(*level, self.pool);

@@ -113,8 +113,11 @@ async fn next_frame(
     if length > message_bytes_max(connection) {
         return Err(Disconnect::because("the message is too long"));
     }
-    let memory = memory::for_message(server, connection, length).await?;
-    Ok((messages.take(length).await?, room, memory))
+    let mut memory = memory::for_message(server, connection, length).await?;
+    memory.iter_mut().for_each(Reservation::begin_transfer);
+    let message = messages.take(length).await?;
+    memory.iter_mut().for_each(Reservation::end_transfer);
+    Ok((message, room, memory))
 }
 
 /// What a message needs of the node's room for long ones where no user has proved himself.
