@@ -21,7 +21,7 @@ fn permitted(status: &str) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hooks_run_while_a_mount_hangs_and_after_the_helper_was_killed() {
+async fn hooks_run_while_a_mount_hangs_and_after_the_helper_was_killed_or_stopped() {
     lab::require!(Need::Program("bindfs"));
     let Some(dir) = lab::isolated(Namespaces::Machine, "") else {
         return;
@@ -101,6 +101,12 @@ async fn hooks_run_while_a_mount_hangs_and_after_the_helper_was_killed() {
     operator(&cluster, 0, "node undrain 1").await;
     until(async || of("ran0") == all).await;
     let second = helper().unwrap();
+    kill_process(second, Signal::STOP).unwrap();
+    std::fs::remove_file(dir.join("ran1")).unwrap();
+    operator(&cluster, 0, "node drain 1 --wait 0").await;
+    until(async || of("ran1") == all).await;
+    let third = helper().unwrap();
+    assert_ne!(third, second);
     cluster.stop().await.unwrap();
-    until(async || !is_running(second.as_raw_nonzero().get())).await;
+    until(async || !is_running(third.as_raw_nonzero().get())).await;
 }

@@ -8,7 +8,7 @@ use std::{
         unix::process::CommandExt as _,
     },
     process::{Command, Stdio},
-    sync::OnceLock,
+    sync::{Arc, OnceLock},
     thread,
 };
 
@@ -20,6 +20,7 @@ use rustix::{
         AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
         SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
     },
+    process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid},
 };
 
 use super::supervisor::{OWN_PROGRAM, Request, supervise};
@@ -28,22 +29,42 @@ use crate::{
     may_hang,
 };
 
-/// The socket to this process's helper.
-static HELPER: OnceLock<Mutex<OwnedFd>> = OnceLock::new();
+static HELPER: OnceLock<Mutex<Helper>> = OnceLock::new();
+
+/// This process's helper.
+struct Helper {
+    socket: OwnedFd,
+    /// Empty until it has started.
+    pid: Arc<OnceLock<Pid>>,
+}
+
+impl Helper {
+    /// Kills it if a signal has stopped it: it would take requests, and never answer them.
+    fn kill_if_stopped(&self) -> bool {
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        self.pid.get().is_some_and(|pid| {
+            matches!(waitid(WaitId::Pid(*pid), options), Ok(Some(_)))
+                && kill_process(*pid, Signal::KILL).is_ok()
+        })
+    }
+}
 
 /// Starts the helper. Call it before any share is opened, and before any thread is started.
 ///
 /// # Errors
 /// The system starts no process.
 pub fn start() -> Result<(), Failure> {
-    let started = connection().and_then(|(socket, mut helper)| helper.spawn().map(|_| socket));
-    let socket = started.map_err(|error| {
+    let started = connection().and_then(|(socket, mut helper)| {
+        let pid = Arc::new(Pid::from_child(&helper.spawn()?).into());
+        Ok(Helper { socket, pid })
+    });
+    let helper = started.map_err(|error| {
         Failure::new(
             UNAVAILABLE,
             format!("cannot start `holdfast run-programs`: {error}; check that /proc is mounted"),
         )
     })?;
-    HELPER.get_or_init(|| socket.into());
+    HELPER.get_or_init(|| helper.into());
     Ok(())
 }
 
@@ -63,25 +84,29 @@ fn connection() -> io::Result<(OwnedFd, Command)> {
     Ok((own, helper))
 }
 
-/// Hands a request over without waiting. A helper that was killed is started again.
+/// Hands a request over without waiting. A helper that was killed or stopped is replaced.
 pub(super) fn submit(request: Request) -> io::Result<()> {
-    let Some(socket) = HELPER.get() else {
+    let Some(present) = HELPER.get() else {
         return may_hang::try_start(|| supervise(request)).map(drop);
     };
-    let mut socket = socket.lock();
-    match send(&socket, &request) {
-        Err(Errno::PIPE | Errno::CONNRESET) => {}
-        sent => return Ok(sent?),
+    let mut present = present.lock();
+    if !present.kill_if_stopped() {
+        match send(&present.socket, &request) {
+            Err(Errno::PIPE | Errno::CONNRESET) => {}
+            sent => return Ok(sent?),
+        }
     }
-    tracing::warn!("`holdfast run-programs` has exited, and is started again");
-    let (new, mut helper) = connection()?;
+    tracing::warn!("`holdfast run-programs` has exited or was stopped, and is started again");
+    let ((socket, mut helper), pid) = (connection()?, Arc::<OnceLock<Pid>>::default());
+    let started = Arc::clone(&pid);
     may_hang::try_start(move || {
         let mut process = helper.spawn()?;
         drop(helper);
+        started.get_or_init(|| Pid::from_child(&process));
         process.wait()
     })?;
-    *socket = new;
-    Ok(send(&socket, &request)?)
+    *present = Helper { socket, pid };
+    Ok(send(&present.socket, &request)?)
 }
 
 fn send(socket: &OwnedFd, request: &Request) -> Result<(), Errno> {
