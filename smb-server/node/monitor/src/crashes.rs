@@ -13,14 +13,17 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_base::{clock::unix_s, config::Config, data::sealed, may_hang};
+use holdfast_base::{clock::unix_s, config::Config, data::sealed, may_hang, peers};
 use persistence::{Store, StoreError};
-use persistence_model::{Command, Incarnation, IncidentCommand, Outcome};
+use persistence_model::{Command, Incarnation, IncidentCommand, NodeId, Outcome};
 use tokio_util::sync::CancellationToken;
+
+use crate::observer::calls::Condition;
 
 const PREFIX: &str = "running-";
 /// Pause before a report is repeated, and between two checks of a quarantine.
 const PAUSE: Duration = Duration::from_secs(1);
+const ASK_MAX: Duration = Duration::from_secs(3);
 
 /// The incarnations that have not stopped in order, and are not reported yet.
 #[must_use]
@@ -94,6 +97,9 @@ async fn settle(store: &Store, config: &Config, pending: &mut BTreeSet<Incarnati
         config.takeover.quarantine_s,
     );
     while let Some(&incarnation) = pending.first() {
+        // A length of 0 begins the count anew.
+        let is_own_fault = quarantine_s > 0 && was_outlived(store, incarnation).await;
+        let quarantine_s = if is_own_fault { quarantine_s } else { 0 };
         if propose(
             store,
             IncidentCommand::Crashed {
@@ -125,6 +131,29 @@ async fn settle(store: &Store, config: &Config, pending: &mut BTreeSet<Incarnati
         && propose(store, IncidentCommand::EndQuarantine(node))
             .await
             .is_ok()
+}
+
+/// Whether another file server has served since before an incarnation began. Otherwise the whole
+/// site may have failed, which says nothing about this node.
+async fn was_outlived(store: &Store, crashed: Incarnation) -> bool {
+    let older = || -> Vec<NodeId> {
+        store.with_state(|records| {
+            let servers = records
+                .nodes()
+                .filter(|it| it.is_live() && !it.is_voter_only());
+            (servers
+                .filter(|it| it.incarnation < crashed)
+                .map(|it| it.id))
+            .collect()
+        })
+    };
+    let asked = peers::ask_all(store, older(), &Condition, ASK_MAX).await;
+    // A node that serves again after a restart has another incarnation by now.
+    if store.read_barrier().await.is_err() {
+        return false;
+    }
+    let older = older();
+    (asked.answered.iter()).any(|(node, condition)| condition.serving && older.contains(node))
 }
 
 async fn mark(data_dir: &Path, incarnation: Incarnation, is_running: bool) {
