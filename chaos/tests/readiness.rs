@@ -1,13 +1,15 @@
 //! What an operator learns before a failure or a change, and nodes that stay out of service.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::os::unix::fs::PermissionsExt as _;
+use std::{os::unix::fs::PermissionsExt as _, time::Instant};
 
 use chaos::{
     client::{OpenPlan, Session, Tree, Try},
     cluster::{CA_SHARE, Cluster, ClusterOptions, USER, http},
 };
 use holdfast_base::config::{Config, FenceConfig};
+use rustix::process::Signal;
+use serde_json::Value;
 use smb_proto::message::lock::{LockElement, LockFlags};
 
 use crate::samba_tools::{has, operator, until};
@@ -144,6 +146,79 @@ async fn a_node_that_keeps_crashing_or_is_under_maintenance_starts_drained() {
     let (code, said) = cluster.command(0, &["node", "drain", "fs9"]).await.unwrap();
     assert_eq!(code, Some(64));
     has(&said, "the nodes are node-1, node-2, node-3");
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_failures_of_a_whole_site_quarantine_no_node() {
+    let mut cluster = Cluster::start(&ClusterOptions {
+        quarantine: true,
+        ..ClusterOptions::default()
+    })
+    .await
+    .unwrap();
+    // A node leaves a trace of its crash only once it has noted that it runs.
+    let is_marked = |cluster: &Cluster, node: usize| {
+        let config = Config::read(&cluster.config_file(node).unwrap()).unwrap();
+        let mut files = std::fs::read_dir(config.data_dir).unwrap().flatten();
+        files.any(|it| it.file_name().to_string_lossy().starts_with("running-"))
+    };
+    for times in ["once", "2 times", "3 times"] {
+        until(async || (0..3).all(|node| is_marked(&cluster, node))).await;
+        for signal in [Signal::STOP, Signal::KILL] {
+            (0..3).for_each(|node| cluster.signal(node, signal).unwrap());
+        }
+        for node in 0..3 {
+            cluster.restart(node).await.unwrap();
+        }
+        let finding = format!("has crashed or was declared dead {times}");
+        status_until(&cluster, |status| status.matches(&finding).count() == 3).await;
+    }
+    let (_, status) = cluster.command(0, &["status"]).await.unwrap();
+    assert!(!status.contains("node_quarantined"), "{status}");
+    cluster.wait_ready().await.unwrap();
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_record_of_a_second_crash_begins_after_the_first_has_ended() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    until(async || cluster.leader().await.is_some()).await;
+    let victim = cluster.leader().await.unwrap();
+    let mut killed = Instant::now();
+    let mut records = Vec::new();
+    for count in [1, 2] {
+        cluster.wait_ready().await.unwrap();
+        // The first crash must lie further back than the tolerance below.
+        until(async || count == 1 || killed.elapsed().as_secs() >= 5).await;
+        killed = Instant::now();
+        cluster.kill(victim).unwrap();
+        let all = async || {
+            let all = cluster
+                .admin_get((victim + 1) % 3, "/api/v1/failovers")
+                .await;
+            let all = serde_json::from_value::<Vec<Value>>(all.unwrap_or_default());
+            Vec::from_iter(
+                all.into_iter()
+                    .flatten()
+                    .filter(|it| it["node"] == victim + 1),
+            )
+        };
+        until(async || all().await.len() >= count).await;
+        records.push((all().await.remove(0), killed.elapsed()));
+        cluster.restart(victim).await.unwrap();
+    }
+    for (record, measured) in records {
+        let recorded = record["last_seen_ms"]
+            .as_i64()
+            .unwrap_or_default()
+            .unsigned_abs();
+        assert!(
+            u128::from(recorded) <= measured.as_millis() + 2000,
+            "{measured:?}: {record}"
+        );
+    }
+    cluster.wait_ready().await.unwrap();
     cluster.stop().await.unwrap();
 }
 

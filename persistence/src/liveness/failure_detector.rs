@@ -77,7 +77,7 @@ pub(crate) struct FailureDetector {
     probes: OnePerNode,
     reports: OnePerNode,
     /// When the connections of nodes ended.
-    lost: Mutex<BTreeMap<NodeId, Instant>>,
+    lost: Mutex<BTreeMap<NodeId, (Incarnation, Instant)>>,
     deaths: Mutex<VecDeque<Death>>,
 }
 
@@ -232,22 +232,24 @@ impl FailureDetector {
                 let (own, over) = (self.clone(), CancellationToken::new());
                 attended.insert((node, incarnation), over.clone().drop_guard());
                 self.node().spawn(async move {
-                    over.run_until_cancelled(own.attend(node)).await;
+                    over.run_until_cancelled(own.attend(node, incarnation))
+                        .await;
                 });
             }
         }
     }
 
     /// Keeps a call waiting at a node: it ends with the node's process.
-    async fn attend(self: &Arc<Self>, node: NodeId) {
+    async fn attend(self: &Arc<Self>, node: NodeId, incarnation: Incarnation) {
         loop {
             match self.node().call(node, &Call::Attend, ATTEND_MAX).await {
                 Ok(_) | Err(CallError::Timeout { .. }) => sleep(PROBE_PAUSE).await,
                 Err(error) => {
                     tracing::debug!(node = node.0, %error, "a node's connection ended");
-                    self.lost.lock().insert(node, Instant::now());
+                    self.lost.lock().insert(node, (incarnation, Instant::now()));
                     self.probe(node, PROBES_AFTER_LOSS).await;
                     sleep(PROBE_PAUSE_MAX).await;
+                    self.lost.lock().remove(&node);
                 }
             }
         }
@@ -296,11 +298,12 @@ impl FailureDetector {
     fn declare_exit(&self, authority: u64, node: NodeId, incarnation: Incarnation, begun: Instant) {
         if self.grantor.condemn(authority, node, incarnation) {
             let lost = self.lost.lock().remove(&node);
+            let lost = lost.filter(|(of, _)| *of == incarnation);
             self.remember(Death {
                 node,
                 incarnation,
                 is_process_gone: true,
-                last_seen: lost.map_or(begun, |lost| lost.min(begun)),
+                last_seen: lost.map_or(begun, |(_, lost)| lost.min(begun)),
                 found: Instant::now(),
             });
             tracing::warn!(

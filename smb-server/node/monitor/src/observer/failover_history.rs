@@ -32,6 +32,8 @@ use crate::crashes;
 
 /// Events that are kept.
 const EVENTS_MAX: usize = 200;
+/// Events of one kind and one second that are kept, so that a burst does not push out all others.
+const BURST_MAX: usize = 10;
 /// Failovers that are kept.
 const FAILOVERS_MAX: usize = 50;
 /// Seconds with events whose times are kept; the store keeps as many events.
@@ -39,9 +41,8 @@ const TIMES_MAX: usize = 65_536;
 /// Pause between a change of the failovers and its write.
 const SAVE_PAUSE: Duration = Duration::from_secs(1);
 const LOSS_LINES_PER_MINUTE: u32 = 200;
-/// The end of a leader is known by the end of its connection, if its death is declared within this
-/// time.
-const LEADER_MAX: Duration = Duration::from_secs(60);
+/// A former leader that was alive this long after the next election did not end with its term.
+const SUCCESSION_MAX: Duration = Duration::from_secs(2);
 /// Between two looks for the first writes of clients that have come back.
 const WRITES_PAUSE: Duration = Duration::from_millis(100);
 
@@ -65,9 +66,25 @@ struct Kept {
     /// Oldest first.
     failovers: VecDeque<Failover>,
     /// The leader that was lost last.
-    lost_leader: Option<(NodeId, Instant)>,
+    lost_leader: Option<LostLeader>,
     /// The last period in which this node did not serve.
     outage: Option<Outage>,
+}
+
+#[derive(Clone, Copy)]
+struct LostLeader {
+    node: NodeId,
+    at: Instant,
+    /// When another node, or the same one, was elected.
+    succeeded: Option<Instant>,
+}
+
+impl LostLeader {
+    /// When it ended, if it did so as the leader. `alive_until`: the latest that it can have run.
+    fn end(self, alive_until: Instant) -> Option<Instant> {
+        let has_outlived = (self.succeeded).is_some_and(|at| alive_until > at + SUCCESSION_MAX);
+        (!has_outlived).then_some(self.at)
+    }
 }
 
 /// Counts the events of this node's clients, so that the sum of all nodes is the cluster's.
@@ -196,9 +213,7 @@ impl FailoverHistory {
                         return;
                     }
                     let now = store.leader();
-                    if let Some(lost) = known.filter(|known| now != Some(*known)) {
-                        self.kept.lock().lost_leader = Some((lost, Instant::now()));
-                    }
+                    self.leader_changed(known, now);
                     if now.is_some_and(|now| last.replace(now).is_some_and(|last| last != now)) {
                         metrics::counter!("holdfast_leader_changes_total").increment(1);
                     }
@@ -208,6 +223,20 @@ impl FailoverHistory {
                     self.look_for_writes(current);
                 }
             }
+        }
+    }
+
+    fn leader_changed(&self, before: Option<NodeId>, after: Option<NodeId>) {
+        let (now, lost) = (Instant::now(), &mut self.kept.lock().lost_leader);
+        if let Some(node) = before.filter(|before| after != Some(*before)) {
+            *lost = Some(LostLeader {
+                node,
+                at: now,
+                succeeded: None,
+            });
+        }
+        if let Some(lost) = lost.as_mut().filter(|_| after.is_some()) {
+            lost.succeeded.get_or_insert(now);
         }
     }
 
@@ -267,7 +296,7 @@ impl FailoverHistory {
             }
             _ => {}
         }
-        self.keep(SystemTime::now(), line);
+        self.kept.lock().keep(SystemTime::now(), line);
     }
 
     fn node_down(&self, store: &Store, node: NodeId, incarnation: Incarnation) {
@@ -277,10 +306,12 @@ impl FailoverHistory {
                 records.end_of(incarnation),
             )
         });
+        let mut deaths = store.deaths().into_iter();
+        let death = deaths.find(|it| (it.node, it.incarnation) == (node, incarnation));
         let (now, mut kept) = (Instant::now(), self.kept.lock());
-        let lost = kept
-            .lost_leader
-            .filter(|(lost, at)| *lost == node && now.saturating_duration_since(*at) < LEADER_MAX);
+        let alive_until = death.map_or(now, |it| it.last_seen.into_std());
+        let lost = kept.lost_leader.take_if(|lost| lost.node == node);
+        let lost = lost.and_then(|lost| lost.end(alive_until));
         let outage = kept
             .outage
             .as_ref()
@@ -290,7 +321,7 @@ impl FailoverHistory {
         if failover.view.log_time_ms.is_some() {
             return;
         }
-        failover.view.last_seen_ms = lost.map(|(_, at)| failover.ms(at));
+        failover.view.last_seen_ms = lost.map(|at| failover.ms(at));
         let view = &mut failover.view;
         view.outage_ms = outage.map(|began| -ms(began.elapsed().unwrap_or_default()));
         view.name = name.unwrap_or_default();
@@ -317,28 +348,6 @@ impl FailoverHistory {
             change(failover);
             self.changed.notify_one();
         }
-    }
-
-    /// Adds an event; those of one kind within one second are counted.
-    fn keep(&self, time: SystemTime, event: EventLine) {
-        let events = &mut self.kept.lock().events;
-        if let Some((begun, last)) = events.back_mut()
-            && last.event.kind == event.kind
-            && time.duration_since(*begun).unwrap_or_default() < Duration::from_secs(1)
-        {
-            last.count += 1;
-            last.event = event;
-            return;
-        }
-        if events.len() == EVENTS_MAX {
-            events.pop_front();
-        }
-        let recent = RecentEvent {
-            time: time_text(time),
-            count: 1,
-            event,
-        };
-        events.push_back((time, recent));
     }
 
     fn look_for_writes(&self, current: &Current) {
@@ -384,6 +393,30 @@ fn add_file(failover: &mut Failover, line: &EventLine, outcome: HandleOutcome, r
 }
 
 impl Kept {
+    /// Adds an event. A repetition is only counted, and so is the rest of a burst.
+    fn keep(&mut self, time: SystemTime, event: EventLine) {
+        let is_alike = |(begun, known): &&(SystemTime, RecentEvent)| {
+            known.event.kind == event.kind
+                && time.duration_since(*begun).unwrap_or_default() < Duration::from_secs(1)
+        };
+        let burst = self.events.iter().rev().take_while(is_alike).count();
+        if let Some((_, last)) = self.events.back_mut()
+            && (burst >= BURST_MAX || (burst > 0 && last.event.text == event.text))
+        {
+            last.count += 1;
+            return;
+        }
+        if self.events.len() == EVENTS_MAX {
+            self.events.pop_front();
+        }
+        let recent = RecentEvent {
+            time: time_text(time),
+            count: 1,
+            event,
+        };
+        self.events.push_back((time, recent));
+    }
+
     fn reached(&mut self, position: EventPosition) {
         match self.times.back_mut() {
             Some((last, time)) if time.elapsed().is_ok_and(|age| age.as_secs() == 0) => {
@@ -418,5 +451,42 @@ impl Kept {
 
     fn waits_for_writes(&self) -> bool {
         self.failovers.iter().any(Failover::waits_for_writes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_of_one_second_keep_their_names_and_a_burst_is_counted() {
+        let (mut kept, now) = (Kept::default(), SystemTime::now());
+        let names = ["ann", "bob", "bob"].map(str::to_owned).into_iter();
+        for text in names.chain((0..100).map(|number| number.to_string())) {
+            let event = EventLine {
+                text,
+                ..EventLine::default()
+            };
+            kept.keep(now, event);
+        }
+        let lines = Vec::from_iter(
+            kept.events
+                .iter()
+                .map(|(_, it)| (&*it.event.text, it.count)),
+        );
+        assert_eq!(lines[..2], [("ann", 1), ("bob", 2)]);
+        assert_eq!(lines[BURST_MAX - 1..], [("7", 93)]);
+    }
+
+    #[test]
+    fn a_leader_that_has_outlived_its_term_did_not_end_with_it() {
+        let at = Instant::now();
+        let later = |seconds| at + Duration::from_secs(seconds);
+        let lost = LostLeader {
+            node: NodeId(1),
+            at,
+            succeeded: Some(later(4)),
+        };
+        assert_eq!((lost.end(later(5)), lost.end(later(19))), (Some(at), None));
     }
 }
