@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use chaos::client::{Mount, MountOptions, OpenPlan, PersistentFile, Timeline};
-use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD};
+use chaos::cluster::{CA_SHARE, Cluster, ClusterOptions, PASSWORD, write_secret};
 
 use crate::samba_tools::{has, operator, samba, until};
 
@@ -136,6 +136,57 @@ async fn a_cluster_matches_its_file() {
         &operator(&cluster, 0, "audit --json").await,
         "groups/member",
     );
+    cluster.stop().await.unwrap();
+}
+
+const WITH_USERS: &str = r#"
+[floating-ips."192.0.2.20"]
+prefix = 24
+
+[users.carl]
+uid = 3001
+password-file = "DIR.password"
+
+[users.dora]
+enabled = false
+
+[shares.vms]
+for = "hyper-v"
+path = "DIR"
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_has_users_presets_and_floating_ips() {
+    let options = ClusterOptions {
+        nodes: 1,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let [file, dir] = ["cluster.toml", "vms"].map(|name| cluster.directory().join(name));
+    std::fs::create_dir(&dir).unwrap();
+    write_secret(&cluster.directory(), "vms.password", PASSWORD).unwrap();
+    let apply = async |text: &str| {
+        std::fs::write(&file, text.replace("DIR", dir.to_str().unwrap())).unwrap();
+        operator(&cluster, 0, &format!("apply {}", file.display())).await
+    };
+    let said = apply(WITH_USERS).await;
+    for change in ["add user carl", "disable user dora", "add floating IP"] {
+        has(&said, change);
+    }
+    let exported = operator(&cluster, 0, "export").await;
+    for part in [
+        "192.0.2.20",
+        "uid = 3001",
+        "enabled = false",
+        "ca-timeout = 180",
+    ] {
+        has(&exported, part);
+    }
+    for same in [WITH_USERS, &exported] {
+        has(&apply(same).await, "matches the file");
+    }
+    let list = ["smbclient", "//HOST/vms", "-c", "ls"];
+    has(&samba(&cluster, 0, "carl", &list).await, "ACCESS_DENIED");
     cluster.stop().await.unwrap();
 }
 

@@ -2,13 +2,13 @@
 
 use std::str::FromStr;
 
-use admin_api::{options::OptionError, snapshots::METHODS};
+use admin_api::{options::OptionError, shares::UnknownPreset, snapshots::METHODS};
 use persistence_model::Network;
 
 /// Why a file cannot be applied.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PlanError {
-    #[error("two groups or two shares differ only in letter case")]
+    #[error("two users, groups or shares differ only in letter case")]
     SameName,
     #[error("share {name}: {source}")]
     Share { name: String, source: Box<Self> },
@@ -18,9 +18,7 @@ pub(super) enum PlanError {
     GroupInUse { place: String, group: String },
     #[error("settings: {0}")]
     Setting(#[source] OptionError),
-    #[error(
-        "group {group}: there is no user or group {member}; add users with `holdfast user add`"
-    )]
+    #[error("group {group}: there is no user or group {member}; add it to the file")]
     NoSuchMember { group: String, member: String },
     #[error("asymmetric cannot be changed: remove the share, and add it again")]
     Asymmetric,
@@ -30,6 +28,10 @@ pub(super) enum PlanError {
     UnquotedMode(String),
     #[error("it has no path")]
     NoPath,
+    #[error("user {name}: {because}")]
+    User { name: String, because: String },
+    #[error(transparent)]
+    Preset(#[from] UnknownPreset),
     #[error(transparent)]
     Option(#[from] OptionError),
     #[error("{0}")]

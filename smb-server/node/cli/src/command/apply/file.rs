@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use admin_api::{
     groups::GroupView,
     options::OptionValue,
-    shares::{EntryView, ShareView},
+    shares::{EntryView, Preset, ShareView, UnknownPreset},
 };
 use serde::{Deserialize, Serialize};
+use smb_types::Sid;
 
-use super::Present;
+use super::{Present, users::User};
 
 /// Rights by account.
 type Entries = BTreeMap<String, String>;
@@ -21,6 +22,10 @@ pub(super) struct ClusterFile {
     pub(super) settings: BTreeMap<String, OptionValue>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) storage: BTreeMap<String, super::storage::Storage>,
+    #[serde(rename = "floating-ips", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) addresses: super::addresses::Addresses,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) users: BTreeMap<String, User>,
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) shares: BTreeMap<String, Share>,
 }
@@ -43,6 +48,9 @@ pub(super) struct Group {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Share {
+    /// It gives the defaults of the options and of `allow`.
+    #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
+    pub(super) preset: Option<String>,
     #[serde(flatten)]
     pub(super) options: BTreeMap<String, OptionValue>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -106,6 +114,7 @@ impl Share {
                 .collect()
         };
         Self {
+            preset: None,
             options: chosen
                 .map(|((name, value), _)| (name.to_owned(), value))
                 .collect(),
@@ -116,8 +125,17 @@ impl Share {
         }
     }
 
+    pub(super) fn preset(&self) -> Result<Option<Preset>, UnknownPreset> {
+        self.preset.as_deref().map(str::parse).transpose()
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.preset()
+            .is_ok_and(|it| it.is_some_and(Preset::is_closed))
+    }
+
     /// The share's permissions.
-    pub(super) fn acl(&self) -> Vec<EntryView> {
+    pub(super) fn acl(&self, present: &Present) -> Vec<EntryView> {
         let entries = |entries: &Entries, denies| {
             let entry = |(who, rights): (&String, &String)| EntryView {
                 who: who.clone(),
@@ -127,9 +145,15 @@ impl Share {
             entries.iter().map(entry).collect::<Vec<_>>()
         };
         let allow = self.allow.as_ref().map(|allow| entries(allow, false));
+        let mut default = EntryView::everyone();
+        if self.is_closed() {
+            let sid = Sid::administrators().to_string();
+            let group = present.groups.iter().find(|it| it.sid == sid);
+            default.who = group.map_or(sid.clone(), |it| it.name.clone());
+        }
         [
             entries(&self.deny, true),
-            allow.unwrap_or_else(|| vec![EntryView::everyone()]),
+            allow.unwrap_or_else(|| vec![default]),
         ]
         .concat()
     }
@@ -151,6 +175,10 @@ impl ClusterFile {
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect(),
             storage: BTreeMap::new(),
+            addresses: BTreeMap::new(),
+            users: (present.users.iter())
+                .map(|it| (it.name.clone(), User::of(it)))
+                .collect(),
             groups: groups
                 .map(|view| (view.name.clone(), group(view)))
                 .collect(),

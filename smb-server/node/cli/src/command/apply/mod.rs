@@ -1,16 +1,18 @@
 //! `holdfast apply` and `holdfast export`: the cluster's configuration as one TOML file.
 
+mod addresses;
 mod error;
 mod file;
 mod plan;
 mod storage;
+mod users;
 
 use std::path::PathBuf;
 
 use admin_api::{
     changes::{ChangePlan, PLAN},
     groups::GroupView,
-    routes::{GetGroups, GetSettings, GetShares, GetSharesSnapshots, GetUsers},
+    routes::{GetGroups, GetSettings, GetShares, GetSharesSnapshots, GetUsers, PostAddresses},
     settings::SettingsView,
     shares::ShareView,
     snapshots::{OfSnapshots, ShareSnapshotsView},
@@ -110,6 +112,7 @@ pub fn export(args: &LookArgs) -> Result<(), Failure> {
 fn exported(client: &AdminClient) -> Result<ClusterFile, Failure> {
     Ok(ClusterFile {
         storage: storage::present(client)?,
+        addresses: addresses::present(client)?,
         ..ClusterFile::of(&Present::read(client)?)
     })
 }
@@ -170,18 +173,33 @@ fn commit(
     (plan, mut planned): (Plan, ChangePlan),
 ) -> Result<(), Failure> {
     let changes = plan.requests.iter().flat_map(|request| &request.texts);
-    let changes: Vec<&str> = storage.iter().chain(changes).map(String::as_str).collect();
+    let addresses = plan
+        .addresses
+        .iter()
+        .map(|it| format!("add floating IP {}/{}", it.address, it.prefix));
+    let addresses: Vec<String> = addresses.collect();
+    let changes = storage.iter().chain(changes).chain(&addresses);
+    let changes: Vec<&str> = changes.map(String::as_str).collect();
     changes
         .iter()
         .filter(|_| !args.json)
         .for_each(|text| say(text));
     if args.dry_run {
         planned.consequences.iter().for_each(|line| warn(line));
-    } else if changes.len() > storage.len() {
+    } else if !plan.requests.is_empty() {
         confirm(&planned)?;
         planned = client.commit(&plan.change(), &planned, changes.len())?;
     }
     planned.warnings.iter().for_each(|line| warn(line));
+    for request in plan.addresses.iter().filter(|_| !args.dry_run) {
+        client.call(PostAddresses(request)).map_err(|failure| {
+            let address = request.address;
+            Failure::new(
+                failure.code,
+                format!("{address}: {failure}\nthe changes before it were made"),
+            )
+        })?;
+    }
     if args.json {
         return say_json(&Applied {
             changes,
@@ -220,6 +238,8 @@ fn check(
         }
         let plan =
             Plan::new(file, &present, args.prune).map_err(|because| wrong(&because.to_string()))?;
+        let addresses = addresses::missing(&addresses::present(client)?, &file.addresses)?;
+        let plan = Plan { addresses, ..plan };
         let planned: ChangePlan = client.post(PLAN, &plan.change())?;
         if planned.version == before.version {
             return Ok((plan, planned));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::{
+    addresses::AddressAdd,
     answer::Named,
     groups::{GroupRequest, GroupView, MemberRequest},
     options::OptionValue,
@@ -11,7 +12,7 @@ use admin_api::{
         PostSharesAcl, PostSharesRemove, PostSharesSet, PostSharesSnapshotsSchedule,
     },
     settings::SettingsChange,
-    shares::{AclChange, AclStep, EntryView, ShareOptions, ShareUpdate, ShareView},
+    shares::{AclChange, AclStep, EntryView, Preset, ShareOptions, ShareUpdate, ShareView},
     snapshots::{METHODS, SnapshotSchedule},
 };
 use persistence_model::Network;
@@ -30,7 +31,7 @@ pub(super) struct Request {
     /// Its changes in words.
     #[serde(skip)]
     pub(super) texts: Vec<String>,
-    pub(super) route: &'static str,
+    pub(super) route: String,
     pub(super) body: serde_json::Value,
 }
 
@@ -38,6 +39,8 @@ pub(super) struct Request {
 pub(super) struct Plan {
     pub(super) requests: Vec<Request>,
     pub(super) not_in_file: Vec<String>,
+    /// The floating IPs to add afterwards.
+    pub(super) addresses: Vec<AddressAdd>,
     /// The new and the changed shares as they will be, each with whether it exists.
     pub(super) shares: Vec<(ShareView, bool)>,
 }
@@ -58,20 +61,31 @@ impl Plan {
         prunes: bool,
     ) -> Result<Self, PlanError> {
         let (named_groups, named_shares) = (folded(file.groups.keys()), folded(file.shares.keys()));
-        if named_groups.len() < file.groups.len() || named_shares.len() < file.shares.len() {
+        if named_groups.len() < file.groups.len()
+            || named_shares.len() < file.shares.len()
+            || folded(file.users.keys()).len() < file.users.len()
+        {
             return Err(PlanError::SameName);
         }
         let groups = by_name(&present.groups, |group| &group.name);
         let shares = by_name(&present.shares, |share| &share.name);
         let mut plan = Self::default();
         plan.settings(file, present)?;
+        plan.users(file, present, true)?;
         // A new SID must not be one that a later group brings.
         let (with_sid, others): (Vec<_>, Vec<_>) =
             file.groups.iter().partition(|(_, it)| it.sid.is_some());
         for (name, group) in with_sid.into_iter().chain(others) {
             plan.group(name, group, groups.get(&upcase(name)).copied());
         }
-        let mut accounts = folded(present.users.iter().map(|user| &user.name));
+        plan.users(file, present, false)?;
+        let mut accounts = folded(
+            present
+                .users
+                .iter()
+                .map(|user| &user.name)
+                .chain(file.users.keys()),
+        );
         accounts.extend(groups.keys().chain(&named_groups).cloned());
         for (name, group) in &file.groups {
             let before = groups
@@ -86,6 +100,46 @@ impl Plan {
                 source: because.into(),
             })?;
         }
+        plan.others(file, present, prunes)?;
+        Ok(plan)
+    }
+
+    /// The users that bring their SID, or the others.
+    fn users(
+        &mut self,
+        file: &ClusterFile,
+        present: &Present,
+        with_sid: bool,
+    ) -> Result<(), PlanError> {
+        let known = by_name(&present.users, |user| &user.name);
+        for (name, user) in file
+            .users
+            .iter()
+            .filter(|(_, it)| it.sid.is_some() == with_sid)
+        {
+            let steps = user.steps(name, known.get(&upcase(name)).copied());
+            let steps = steps.map_err(|failure| PlanError::User {
+                name: name.clone(),
+                because: failure.message,
+            })?;
+            for (text, step) in steps {
+                let (route, body) = step.request();
+                self.add(text, &route, &body);
+            }
+        }
+        Ok(())
+    }
+
+    /// The shares and groups that the file does not name.
+    fn others(
+        &mut self,
+        file: &ClusterFile,
+        present: &Present,
+        prunes: bool,
+    ) -> Result<(), PlanError> {
+        let (named_groups, named_shares) = (folded(file.groups.keys()), folded(file.shares.keys()));
+        let groups = by_name(&present.groups, |group| &group.name);
+        let shares = by_name(&present.shares, |share| &share.name);
         let shares = shares
             .iter()
             .filter(|(key, _)| !named_shares.contains(*key));
@@ -108,16 +162,16 @@ impl Plan {
         let groups = groups.map(|(_, group)| ("group", PostGroupsRemove::PATH, &group.name));
         for (kind, route, name) in shares.chain(groups) {
             if prunes {
-                plan.add(
+                self.add(
                     format!("remove {kind} {name}"),
                     route,
                     &Named { name: name.clone() },
                 );
             } else {
-                plan.not_in_file.push(format!("{kind} {name}"));
+                self.not_in_file.push(format!("{kind} {name}"));
             }
         }
-        Ok(plan)
+        Ok(())
     }
 
     /// The body for the routes that plan and commit.
@@ -125,9 +179,10 @@ impl Plan {
         serde_json::json!({ "steps": self.requests })
     }
 
-    fn add(&mut self, text: String, route: &'static str, body: &impl Serialize) {
+    fn add(&mut self, text: String, route: &str, body: &impl Serialize) {
         let body = serde_json::json!(body);
         let texts = vec![text];
+        let route = route.to_owned();
         self.requests.push(Request { texts, route, body });
     }
 
@@ -241,7 +296,7 @@ impl Plan {
             Some(before) if before.asymmetric != wanted.asymmetric => {
                 return Err(PlanError::Asymmetric);
             }
-            Some(before) => self.change_share(before, &wanted, share.acl())?,
+            Some(before) => self.change_share(before, &wanted, share.acl(present))?,
         }
         if self.requests.len() > planned {
             self.shares.push((wanted, before.is_some()));
@@ -289,7 +344,7 @@ impl Plan {
         let update = ShareUpdate::new(name, options, of_acl.is_some().then_some(acl));
         self.requests.push(Request {
             texts: of_acl.into_iter().chain([text]).collect(),
-            route: PostSharesSet::PATH,
+            route: PostSharesSet::PATH.to_owned(),
             body: serde_json::json!(update),
         });
         Ok(())
@@ -308,7 +363,7 @@ fn used_accounts(
     }
     for (name, share) in &file.shares {
         let valid_users = view_of(name, share, present)?.valid_users;
-        let entries = share.acl().into_iter().map(|entry| entry.who);
+        let entries = share.acl(present).into_iter().map(|entry| entry.who);
         let named = entries.chain(valid_users);
         used.extend(named.map(|who| (upcase(&who), format!("share {name}"))));
     }
@@ -357,7 +412,7 @@ fn changed_options(
 
 /// A share of the file, with its values written as the cluster shows them.
 fn view_of(name: &str, share: &Share, present: &Present) -> Result<ShareView, PlanError> {
-    let mut options = ShareOptions::default();
+    let mut options = share.preset()?.map(Preset::options).unwrap_or_default();
     for (option, value) in &share.options {
         if option.ends_with("-mode") && matches!(value, OptionValue::Number(_)) {
             return Err(PlanError::UnquotedMode(option.clone()));
@@ -390,7 +445,8 @@ fn view_of(name: &str, share: &Share, present: &Present) -> Result<ShareView, Pl
         ca: view.ca || share.asymmetric,
         scaleout: view.scaleout || share.asymmetric,
         asymmetric: share.asymmetric,
-        initial_acl: Some(share.acl()).filter(|acl| *acl != [EntryView::everyone()]),
+        close_directory: share.is_closed(),
+        initial_acl: Some(share.acl(present)).filter(|acl| *acl != [EntryView::everyone()]),
         ..view
     })
 }
