@@ -5,6 +5,8 @@
 mod browser;
 mod configuration;
 mod morning_after;
+mod outage;
+mod upkeep;
 
 use std::sync::Arc;
 
@@ -64,6 +66,21 @@ async fn log_on(browser: &Browser, address: &str, token: &str) {
     browser.sees("admin token").await;
     browser.type_into("token", &format!("{token}{ENTER}")).await;
     browser.sees("Last events").await;
+}
+
+/// Logs on with a password, and checks that the dashboard names the user.
+pub(crate) async fn admits(cluster: &Cluster, user: &str, password: &str) {
+    let browser = Browser::start().await;
+    browser
+        .open(&format!("https://{}/settings", cluster.nodes[1].admin))
+        .await;
+    browser.type_into("user", user).await;
+    browser
+        .type_into("password", &format!("{password}{ENTER}"))
+        .await;
+    browser.sees("Log off").await;
+    browser.sees(user).await;
+    pictures(&browser, "domain").await;
 }
 
 /// The disk of this machine may need attention.

@@ -339,7 +339,12 @@ async fn a_cluster_is_at_home_in_a_domain() {
     if let Ok(node) = std::env::var(backup::NODE) {
         return backup::converse(node.parse().unwrap()).await;
     }
-    lab::require!(Need::Domain, Need::LoopDevice, Need::Program("smbtorture"));
+    lab::require!(
+        Need::Domain,
+        Need::LoopDevice,
+        Need::Program("smbtorture"),
+        Need::Browser
+    );
     let mut domain = tokio::task::spawn_blocking(Domain::start).await.unwrap();
     assert!(domain.log_on("bob"));
     let cluster = Cluster::start(&ClusterOptions {

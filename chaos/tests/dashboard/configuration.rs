@@ -7,7 +7,7 @@ use lab::Need;
 use super::{Browser, DESK, ENTER, done, pictures};
 use crate::samba_tools::samba;
 
-async fn fill(browser: &Browser, fields: &[(&str, &str)], button: &str) {
+pub(super) async fn fill(browser: &Browser, fields: &[(&str, &str)], button: &str) {
     for (name, text) in fields {
         browser.type_into(name, text).await;
     }

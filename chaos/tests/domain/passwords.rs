@@ -255,4 +255,5 @@ async fn the_dashboard_takes_passwords(cluster: &Cluster) {
     .await;
     assert_eq!(role(PASSWORD).await, "viewer");
     assert!(role("wrong").await.is_null());
+    crate::dashboard::admits(cluster, "HOLD\\ann", PASSWORD).await;
 }

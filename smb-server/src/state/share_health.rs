@@ -2,7 +2,10 @@
 //!
 //! Running the checks and acting on the result is the caller's business.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use parking_lot::Mutex;
 use persistence_model::{Share as ShareRecord, ShareId, ShareTrouble};
@@ -19,6 +22,8 @@ struct Entry {
     needs_handover: bool,
     /// A request has found its descriptors dead.
     needs_probe: bool,
+    /// The clients that lost the share here when it ceased to be served.
+    dropped_clients: BTreeSet<IpAddr>,
 }
 
 /// Health of all shares at this node. A share without an entry is healthy.
@@ -56,7 +61,29 @@ impl ShareHealth {
         let mut all = self.shares.lock();
         let entry = all.entry(share).or_default();
         entry.is_checked = true;
+        if trouble.is_none_or(ShareTrouble::is_served) {
+            entry.dropped_clients.clear();
+        }
         std::mem::replace(&mut entry.trouble, trouble)
+    }
+
+    /// Remembers clients that were disconnected from a share, until it is served again.
+    pub fn note_dropped(&self, share: ShareId, clients: &BTreeSet<IpAddr>) {
+        self.shares
+            .lock()
+            .entry(share)
+            .or_default()
+            .dropped_clients
+            .extend(clients);
+    }
+
+    /// Those clients, up to a number for each share.
+    #[must_use]
+    pub fn dropped_clients(&self, most: usize) -> Vec<(ShareId, Vec<IpAddr>)> {
+        let all = self.shares.lock();
+        let concerned = all.iter().filter(|(_, it)| !it.dropped_clients.is_empty());
+        let first = |it: &Entry| it.dropped_clients.iter().copied().take(most).collect();
+        concerned.map(|(id, it)| (*id, first(it))).collect()
     }
 
     /// Whether the share has had its first check.

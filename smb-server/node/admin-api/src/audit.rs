@@ -69,6 +69,9 @@ pub struct Entry {
     /// Body of the request, redacted; of RPC what was changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body: Option<Value>,
+    /// The sessions or handles that it has closed, in words.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub objects: Vec<String>,
     /// `done`, `forbidden` or `failed`.
     pub result: AuditResult,
     /// HTTP status, error code of Windows, or exit code of a command.
@@ -94,6 +97,6 @@ fn is_zero(number: &u64) -> bool {
 pub struct Entries {
     /// The newest, in ascending order.
     pub entries: Vec<Entry>,
-    /// Live nodes that did not answer; their entries are missing.
+    /// Nodes that are down or did not answer; their entries are missing.
     pub unanswered: Vec<Silent>,
 }

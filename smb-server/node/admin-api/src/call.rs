@@ -25,6 +25,8 @@ pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 /// One route.
 #[derive(Debug, Clone, Copy)]
 pub struct Route {
+    /// The name of its request type.
+    pub name: &'static str,
     /// `get` or `post`.
     pub method: &'static str,
     /// Its path.
@@ -157,6 +159,7 @@ macro_rules! routes {
             $about $name $method [$($query)?] [$($body)?]
             type Reply = routes!(@reply $($reply)?);
             const ROUTE: Route = Route {
+                name: stringify!($name),
                 method: stringify!($method),
                 path: $path,
                 role: Access::$access.role(),

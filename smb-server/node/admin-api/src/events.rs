@@ -97,7 +97,7 @@ pub struct EventLine {
 pub struct RecentEvent {
     /// When the answering node saw it: UTC, RFC 3339.
     pub time: String,
-    /// How many of the same kind came within the same second; the last one is told.
+    /// How many it stands for: repetitions, and those of its kind beyond ten in one second.
     pub count: usize,
     /// The event.
     pub event: EventLine,

@@ -185,6 +185,14 @@ impl FailoverView {
     }
 }
 
+/// Which incidents are acknowledged.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Acknowledgement {
+    /// The field `incidents` of a status. If others have been recorded since, the request fails.
+    pub incidents: Option<u64>,
+}
+
 /// The incidents that were acknowledged.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
 pub struct Acknowledged {

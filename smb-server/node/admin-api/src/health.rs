@@ -237,6 +237,9 @@ pub struct MachineFacts {
     /// Why it does not listen for SMB over QUIC or SMB Direct.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transport_problems: Vec<String>,
+    /// Up to 20 shares that it has ceased to serve, each with up to 20 clients that lost it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub dropped_clients: BTreeMap<String, Vec<IpAddr>>,
     /// Its open file descriptors.
     pub descriptors: u64,
     /// Their limit.

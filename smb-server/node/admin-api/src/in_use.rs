@@ -149,10 +149,14 @@ pub struct Filter {
     #[arg(long, value_name = "NAME")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub share: Option<String>,
-    /// Only this file, or what is in this directory
+    /// Only this file, or what is in this directory; also as a UNC path
     #[arg(long, value_name = "PATH")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+    /// Match a part of --user, --share or --path. The default for lists without --json
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub partial: bool,
     /// Only those whose client is away
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -179,6 +183,7 @@ impl Filter {
             .collect();
         parts.extend(self.node.map(|node| format!("node={node}")));
         parts.extend(self.away.then(|| "away=true".to_owned()));
+        parts.extend(self.partial.then(|| "partial=true".to_owned()));
         parts.extend(self.limit.map(|limit| format!("limit={limit}")));
         if parts.is_empty() {
             return route.to_owned();
@@ -191,10 +196,43 @@ impl Filter {
     pub fn is_empty(&self) -> bool {
         let any = Self {
             limit: self.limit,
+            partial: self.partial,
             ..Self::default()
         };
         *self == any
     }
+
+    /// The same filter for a person who searches: a part of a name is enough.
+    #[must_use]
+    pub fn for_search(&self) -> Self {
+        Self {
+            partial: self.user.is_some() || self.share.is_some() || self.path.is_some(),
+            ..self.clone()
+        }
+    }
+}
+
+/// The share and the path that two fields of a filter name. Either may be a UNC path, with the
+/// quotes that Explorer puts around it.
+#[must_use]
+pub fn place_of(share: Option<&str>, path: Option<&str>) -> (Option<String>, Option<String>) {
+    let typed = [share, path].map(|it| it.map(|it| it.trim_matches('"').replace('/', "\\")));
+    let [mut share, mut path] = typed.clone();
+    for (is_path, text) in [false, true].into_iter().zip(&typed) {
+        let Some(unc) = text.as_deref().and_then(|it| it.strip_prefix(r"\\")) else {
+            continue;
+        };
+        let mut parts = unc.splitn(3, '\\').skip(1).map(str::to_owned);
+        if let Some(named) = parts.next() {
+            share = Some(named);
+            path = if is_path {
+                parts.next()
+            } else {
+                path.or(parts.next())
+            };
+        }
+    }
+    (share, path)
 }
 
 /// What is to be ended: these, or all that fit the filter.
@@ -353,4 +391,22 @@ pub struct HolderView {
     pub user: String,
     /// Its handle, as `holdfast handles` names it.
     pub handle: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_unc_path_names_the_share_and_the_path() {
+        let wanted = (Some("data".to_owned()), Some(r"plans\Q1.xlsx".to_owned()));
+        for (share, path) in [
+            (Some("data"), Some("plans/Q1.xlsx")),
+            (None, Some(r#""\\FILES\data\plans\Q1.xlsx""#)),
+            (Some("//files/data"), Some(r"plans\Q1.xlsx")),
+            (Some(r"\\FILES\data\plans\Q1.xlsx"), None),
+        ] {
+            assert_eq!(place_of(share, path), wanted);
+        }
+    }
 }

@@ -48,8 +48,10 @@ fn operation(route: &Route, problem: &Value, schemas: &mut SchemaGenerator) -> V
     };
     let answer = route
         .answer
-        .map_or_else(|| json!({}), |of| of(schemas).to_value());
+        // Generators refuse the schema `true`.
+        .map_or_else(|| json!({}), |of| json!(of(schemas).ensure_object()));
     let mut operation = json!({
+        "operationId": route.name,
         "summary": route.about,
         "responses": {
             "200": {"description": "Done", "content": {(kind): {"schema": answer}}},
@@ -103,6 +105,7 @@ mod tests {
         let document = document();
         let drain = &document["paths"]["/api/v1/nodes/drain"]["post"];
         assert_eq!(drain["x-role"], "operator");
+        assert_eq!(drain["operationId"], "PostNodesDrain");
         assert_eq!(
             drain["requestBody"]["content"]["application/json"]["schema"]["$ref"],
             "#/components/schemas/Drain"

@@ -15,7 +15,7 @@ use crate::{
     doctor::Examined,
     domain::{DomainView, JoinBody, LeaveBody},
     events::{EventLine, RecentEvent},
-    failovers::{Acknowledged, FailoverView},
+    failovers::{Acknowledged, Acknowledgement, FailoverView},
     faults::Links,
     file_acl::{AccessQuery, AccessView, FileAclChange, FileAclProgress, FileAclView, OfFile},
     file_audit::{FileAccesses, FileSearch},
@@ -64,7 +64,7 @@ pub struct OfShare {
 pub struct OfAudit {
     /// At most this many entries.
     pub limit: Option<usize>,
-    /// The entries of all live nodes.
+    /// The entries of all nodes.
     pub all_nodes: Option<bool>,
 }
 
@@ -175,9 +175,10 @@ routes! {
     PostClientsBlock: Decision post "/api/v1/clients/block" "Shuts clients out" [body BlockRequest] => (Json Ended);
     PostClientsUnblock: Decision post "/api/v1/clients/unblock" "Lets clients in again" [body BlockRequest] => (Json Done);
     PostTokens: Decision post "/api/v1/tokens" "Makes a token for a node that joins" [body CreateTokenRequest] => (Json Token);
+    GetNodesDrain: Operator get "/api/v1/nodes/drain" "What the cluster would lose if a node stopped now" [query NodeWord] => (Json ChangePlan);
     PostNodesDrain: Decision post "/api/v1/nodes/drain" "Has a node's clients move" [body Drain] => (Json Drained);
     PostNodesKeepDrained: Decision post "/api/v1/nodes/keep-drained" "Keeps a node drained while it is down, and across restarts" [body NodeWord] => (Json Done);
-    PostFailoversAcknowledge: Decision post "/api/v1/failovers/acknowledge" "Ends the findings about crashes and lost handles" => (Json Acknowledged);
+    PostFailoversAcknowledge: Decision post "/api/v1/failovers/acknowledge" "Ends the findings about crashes and lost handles" [body Acknowledgement] => (Json Acknowledged);
     GetNodesRemove: Operator get "/api/v1/nodes/remove" "The consequences of removing a node" [query NodeWord] => (Json ChangePlan);
     PostNodesRemove: Decision post "/api/v1/nodes/remove" "Removes a node" [body Remove] => (Json Done);
     PostNodesConfirmDead: Decision post "/api/v1/nodes/confirm-dead" "Declares a silent node dead without its fence" [body NodeWord] => (Json Done);

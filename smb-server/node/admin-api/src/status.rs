@@ -97,6 +97,9 @@ pub struct Status {
     pub attention: Vec<String>,
     /// The cluster's health, the worst first.
     pub findings: Vec<Finding>,
+    /// Counts all crashes and lost handles so far. An acknowledgement can name it.
+    #[serde(default)]
+    pub incidents: u64,
     /// Whether a failure would be survived now.
     pub readiness: crate::readiness::Readiness,
     /// The number of shares.

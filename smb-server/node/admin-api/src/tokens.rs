@@ -70,6 +70,9 @@ pub struct CallerView {
     /// The name under which clients reach the cluster.
     #[serde(default)]
     pub net_name: String,
+    /// The admin addresses of the other nodes, by their names.
+    #[serde(default)]
+    pub other_nodes: std::collections::BTreeMap<String, std::net::SocketAddr>,
 }
 
 /// A logon with the password of a user of the cluster or of its domain. Without `Debug`.

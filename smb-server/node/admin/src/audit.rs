@@ -1,4 +1,4 @@
-//! Routes of the audit log: of the asked node, or of all live nodes.
+//! Routes of the audit log: of the asked node, or of all nodes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use axum::{
 use holdfast_base::peers::{self, Replies};
 use holdfast_monitor::audit::{READ_ENTRIES_MAX, remote::ReadAudit};
 
-use super::{Admin, Problem, problem::Answer};
+use super::{Admin, Problem, gathered::Gathered};
 
 /// Timeout for one page of another node.
 const ASK_MAX: Duration = Duration::from_secs(5);
@@ -23,7 +23,7 @@ const ASK_MAX: Duration = Duration::from_secs(5);
 pub(super) async fn list(
     State(admin): State<Arc<Admin>>,
     Query(wanted): Query<OfAudit>,
-) -> Answer<Entries> {
+) -> Result<Gathered<Entries>, Problem> {
     let limit = wanted.limit.unwrap_or(LIMIT_DEFAULT);
     if !(1..=READ_ENTRIES_MAX).contains(&limit) {
         return Err(Problem::new(
@@ -51,8 +51,7 @@ pub(super) async fn list(
                 ASK_MAX,
             )
         };
-        let Replies { answered, missing } =
-            Replies::gather(peers::live_others(&admin.store), ask).await;
+        let Replies { answered, missing } = Replies::of_others(&admin.store, |_| true, ask).await;
         found
             .entries
             .extend(answered.into_iter().flat_map(|(_, entries)| entries));
@@ -64,7 +63,7 @@ pub(super) async fn list(
     found
         .entries
         .drain(..found.entries.len().saturating_sub(limit));
-    Ok(Json(found))
+    Ok(Gathered::new(&found.unanswered.clone(), found))
 }
 
 /// Does nothing itself: the layer around every operator route writes the audit line.

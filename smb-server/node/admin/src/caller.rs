@@ -37,6 +37,9 @@ pub(super) const INVALID_TOKEN_LINES_PER_MINUTE: u32 = 10;
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// The largest request with several steps.
 pub(super) const CHANGE_BYTES_MAX: usize = 16 << 20;
+/// Objects that an audit entry names, and the length of each.
+const OBJECTS_MAX: usize = 10;
+const OBJECT_CHARS_MAX: usize = 400;
 /// Timeout for the body of a request.
 const BODY_MAX: Duration = Duration::from_secs(10);
 
@@ -312,6 +315,24 @@ pub(super) async fn check_role(
     }
 }
 
+/// What a request has acted on, in words, where its body has only ids or a filter. A handler puts it
+/// into its response, for the audit log.
+#[derive(Clone, Default)]
+pub(super) struct Objects(Vec<String>);
+
+impl Objects {
+    pub(super) fn of(mut all: impl Iterator<Item = String>) -> Self {
+        let short = |name: String| name.chars().take(OBJECT_CHARS_MAX).collect();
+        let mut named: Vec<String> = all.by_ref().take(OBJECTS_MAX).map(short).collect();
+        named.extend(
+            Some(all.count())
+                .filter(|more| *more > 0)
+                .map(|more| format!("{more} more")),
+        );
+        Self(named)
+    }
+}
+
 /// Carries a change out and writes its audit line.
 async fn change(admin: Arc<Admin>, requester: Requester, request: Request, next: Next) -> Response {
     let line = request_line(&request);
@@ -353,7 +374,15 @@ async fn change(admin: Arc<Admin>, requester: Requester, request: Request, next:
             body => vec![(line, body.filter(|_| !has_steps))],
         };
         for (line, body) in requests {
-            let entry = requester.entry(&line, body, response.status(), error.clone());
+            let entry = Entry {
+                objects: response
+                    .extensions()
+                    .get::<Objects>()
+                    .cloned()
+                    .unwrap_or_default()
+                    .0,
+                ..requester.entry(&line, body, response.status(), error.clone())
+            };
             admin.audit.write(entry).await;
         }
         response
@@ -457,6 +486,7 @@ impl Requester {
             status: status.as_u16(),
             error,
             left_out: 0,
+            objects: Vec::new(),
         }
     }
 }

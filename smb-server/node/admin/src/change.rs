@@ -312,6 +312,20 @@ pub(super) async fn node_lead(
     Ok(Json(Done { done: true }))
 }
 
+pub(super) async fn node_drain_plan(
+    State(admin): State<Arc<Admin>>,
+    Query(NodeWord { id }): Query<NodeWord>,
+) -> Json<ChangePlan> {
+    let quorum = admin.store.quorum().await;
+    let consequences = admin.store.with_state(|records| {
+        holdfast_monitor::health::stopping::risks(&quorum, records, NodeId(id))
+    });
+    Json(ChangePlan {
+        consequences,
+        ..ChangePlan::default()
+    })
+}
+
 pub(super) async fn node_removal_plan(
     State(admin): State<Arc<Admin>>,
     Query(NodeWord { id }): Query<NodeWord>,

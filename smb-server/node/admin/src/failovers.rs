@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use admin_api::{
-    answer::{Done, STALE},
-    failovers::Acknowledged,
+    answer::Done,
+    failovers::{Acknowledged, Acknowledgement, FailoverView},
     nodes::NodeWord,
 };
-use axum::{Json, extract::State, http::StatusCode, response::IntoResponse};
+use axum::{Json, body::Bytes, extract::State, http::StatusCode};
 use holdfast_base::peers::{self, Replies};
 use holdfast_monitor::{
     crashes,
@@ -17,15 +17,16 @@ use persistence_model::{IncidentCommand, NodeId, Outcome, Rejection};
 
 use super::{
     Admin,
-    problem::{Answer, Problem},
+    gathered::Gathered,
+    problem::{Answer, Problem, bad},
 };
 
 const ASK_MAX: Duration = Duration::from_secs(2);
 
-pub(super) async fn list(State(admin): State<Arc<Admin>>) -> impl IntoResponse {
+pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Gathered<Vec<FailoverView>> {
     let store = &admin.store;
-    let Replies { answered, missing } =
-        peers::ask_all(store, peers::live_others(store), &Failovers, ASK_MAX).await;
+    let ask = |node| peers::ask(store, node, &Failovers, ASK_MAX);
+    let Replies { answered, missing } = Replies::of_others(store, |_| true, ask).await;
     let mut recorded = admin.observer.failovers();
     recorded.extend(answered.into_iter().flat_map(|(_, failovers)| failovers));
     let (mut all, now) = (failover_report::merged(recorded), store.log_time());
@@ -33,17 +34,22 @@ pub(super) async fn list(State(admin): State<Arc<Admin>>) -> impl IntoResponse {
     let missing: Vec<u64> = missing.iter().map(|silent| silent.node).collect();
     all.iter_mut()
         .for_each(|failover| failover.missing_nodes.clone_from(&missing));
-    // An empty list has no field that could name them.
-    let warning =
-        (!missing.is_empty()).then(|| [(STALE, format!("nodes {missing:?} did not answer"))]);
-    (warning, Json(all))
+    Gathered::without(missing, all)
 }
 
-pub(super) async fn acknowledge(State(admin): State<Arc<Admin>>) -> Answer<Acknowledged> {
+pub(super) async fn acknowledge(
+    State(admin): State<Arc<Admin>>,
+    body: Bytes,
+) -> Answer<Acknowledged> {
+    let shown: Acknowledgement = match &*body {
+        b"" => Acknowledgement::default(),
+        body => serde_json::from_slice(body).map_err(|error| bad(error.to_string()))?,
+    };
     let seen = admin
         .store
         .with_state(|records| records.incidents().clone());
-    propose(&admin, IncidentCommand::Acknowledge(seen.total)).await?;
+    let total = shown.incidents.unwrap_or(seen.total);
+    propose(&admin, IncidentCommand::Acknowledge(total)).await?;
     Ok(Json(Acknowledged {
         crashes: seen.crashes.values().map(|it| it.unacknowledged).sum(),
         lost_handles: seen.lost_handles,
@@ -62,7 +68,7 @@ async fn propose(admin: &Admin, command: IncidentCommand) -> Result<(), Problem>
     match crashes::propose(&admin.store, command).await? {
         Outcome::Rejected(Rejection::Changed) => Err(Problem::new(
             StatusCode::CONFLICT,
-            "another incident has just been recorded: check `holdfast status`, and try again",
+            "nothing was acknowledged, because another incident has been recorded meanwhile: check `holdfast status`, and try again",
         )),
         Outcome::Rejected(rejection) => Err(rejection.into()),
         _ => Ok(()),

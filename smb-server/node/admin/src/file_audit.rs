@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use admin_api::file_audit::{FileAccess, FileAccesses, FileSearch};
 use axum::{
-    Json,
     extract::{Query, State},
     http::StatusCode,
 };
@@ -12,7 +11,7 @@ use holdfast_base::peers::{self, PeerError, Replies};
 use holdfast_monitor::audit::file_search::Search;
 use persistence_model::NodeId;
 
-use super::{Admin, Problem, problem::Answer};
+use super::{Admin, Problem, gathered::Gathered};
 
 /// Timeout for one page, for which a node may read its whole log.
 const ASK_MAX: Duration = Duration::from_secs(50);
@@ -20,7 +19,7 @@ const ASK_MAX: Duration = Duration::from_secs(50);
 pub(super) async fn search(
     State(admin): State<Arc<Admin>>,
     Query(wanted): Query<FileSearch>,
-) -> Answer<FileAccesses> {
+) -> Result<Gathered<FileAccesses>, Problem> {
     let search = Search::of(wanted)
         .map_err(|because| Problem::new(StatusCode::BAD_REQUEST, because.to_string()))?;
     let nodes: Vec<NodeId> = admin.store.with_state(|state| {
@@ -40,7 +39,7 @@ pub(super) async fn search(
     found
         .events
         .drain(..found.events.len().saturating_sub(search.limit()));
-    Ok(Json(found))
+    Ok(Gathered::new(&found.unanswered.clone(), found))
 }
 
 async fn of_node(

@@ -28,6 +28,7 @@ mod fence;
 pub mod figures;
 mod file_acl;
 pub mod file_audit;
+mod gathered;
 mod groups;
 mod health;
 mod home_folders;
@@ -178,6 +179,7 @@ fn for_operators() -> Routes {
         .on::<routes::PostChangesRefusals, _>(planned::post_refusals)
         .on::<routes::GetHooks, _>(hooks)
         .on::<routes::GetDoctor, _>(doctor::examine)
+        .on::<routes::GetNodesDrain, _>(change::node_drain_plan)
         .on::<routes::GetNodesRemove, _>(change::node_removal_plan)
 }
 

@@ -22,7 +22,9 @@ use holdfast_base::{
 use holdfast_monitor::observer::calls::{Condition, Load, Top};
 use persistence_model::NodeId;
 
-use super::{Admin, Problem, caller::Requester, problem::Answer, token::view_of};
+use super::{
+    Admin, Problem, caller::Requester, gathered::Gathered, problem::Answer, token::view_of,
+};
 
 /// Longest wait for another node: one that has just died is not declared dead yet.
 const ASK_MAX: Duration = Duration::from_millis(500);
@@ -43,6 +45,12 @@ pub(super) async fn caller(
         name: requester.name().to_owned(),
         role: view_of(caller.role),
         net_name: admin.cluster_name(),
+        other_nodes: admin.store.with_state(|records| {
+            let others = records.nodes().filter(|it| it.id != admin.store.node());
+            others
+                .map(|it| (it.name.clone(), it.addresses.admin))
+                .collect()
+        }),
     }))
 }
 
@@ -66,35 +74,41 @@ pub(super) async fn conditions(
 }
 
 /// GET /api/v1/nodes.
-pub(super) async fn nodes(State(admin): State<Arc<Admin>>) -> Json<Vec<NodeCondition>> {
-    Json(conditions(&admin, peers::live_others(&admin.store), ASK_MAX).await)
+pub(super) async fn nodes(State(admin): State<Arc<Admin>>) -> Gathered<Vec<NodeCondition>> {
+    let all = conditions(&admin, peers::live_others(&admin.store), ASK_MAX).await;
+    let silent = all.iter().filter(|it| it.error.is_some());
+    Gathered::without(silent.map(|it| it.node).collect(), all)
 }
 
 /// GET /api/v1/load.
 pub(super) async fn load(
     State(admin): State<Arc<Admin>>,
     Query(of): Query<OfLoad>,
-) -> Json<LoadView> {
+) -> Gathered<LoadView> {
     let after_unix_s = of
         .last_s
         .map_or(0, |seconds| (unix_ms() / 1000).saturating_sub(seconds));
     let mut own = admin.observer.load();
     own.samples.retain(|sample| sample.at_unix_s > after_unix_s);
     if !of.cluster {
-        return Json(own);
+        return Gathered::new(&[], own);
     }
     let ask = |node| peers::ask_pages(&admin.store, node, Load { after_unix_s }, ASK_MAX);
     let Replies { answered, missing } =
-        Replies::gather(peers::live_others(&admin.store), ask).await;
+        Replies::of_others(&admin.store, |it| !it.is_voter_only(), ask).await;
     let others = answered.into_iter().map(|(_, samples)| samples).collect();
-    Json(LoadView {
+    let sum = LoadView {
         missing_nodes: missing.iter().map(|silent| silent.node).collect(),
         ..super::cluster_load::sum(own, others)
-    })
+    };
+    Gathered::new(&missing, sum)
 }
 
 /// GET /api/v1/top.
-pub(super) async fn top(State(admin): State<Arc<Admin>>, Query(of): Query<OfTop>) -> Json<TopView> {
+pub(super) async fn top(
+    State(admin): State<Arc<Admin>>,
+    Query(of): Query<OfTop>,
+) -> Gathered<TopView> {
     let mut all = admin.observer.top(of.sort);
     let Replies { answered, missing } = peers::ask_all(
         &admin.store,
@@ -106,7 +120,7 @@ pub(super) async fn top(State(admin): State<Arc<Admin>>, Query(of): Query<OfTop>
     answered.into_iter().for_each(|(_, top)| all.add(top));
     all.missing_nodes
         .extend(missing.iter().map(|silent| silent.node));
-    Json(all.first(of.sort))
+    Gathered::new(&missing, all.first(of.sort))
 }
 
 /// GET /api/v1/events/recent, the newest first.

@@ -101,6 +101,8 @@ fn reach(quorum: &Quorum, node: NodeId) -> String {
 }
 
 async fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
+    // Before the findings, so that it counts no incident that they lack.
+    let incidents = admin.store.with_state(|state| state.incidents().total);
     let report = super::health::report(admin, quorum).await;
     let own = admin.store.status();
     let problem = holdfast_monitor::health::problem(&own, quorum);
@@ -123,6 +125,7 @@ async fn full_status(admin: &Admin, quorum: &Quorum) -> Status {
     let awaited_shares = awaited_shares(admin);
     admin.store.with_state(|state| Status {
         awaited_shares,
+        incidents,
         node: admin.store.node().0,
         net_name: state
             .cluster()

@@ -11,7 +11,7 @@ use holdfast_network::{
 };
 use persistence_model::{Node, NodeId, NodeState};
 
-use super::{Admin, Problem};
+use super::{Admin, Problem, gathered::Gathered};
 
 /// Longest name in a request, characters.
 const NAME_CHARACTERS_MAX: usize = 255;
@@ -63,8 +63,9 @@ fn words(node: &Node) -> Vec<AddressWord> {
         .collect()
 }
 
-pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Found> {
-    Json(admin.registrations.list().await)
+pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Gathered<Found> {
+    let found = admin.registrations.list().await;
+    Gathered::new(&found.unanswered.clone(), found)
 }
 
 pub(super) async fn client_move(

@@ -1,17 +1,20 @@
 //! Asks the admin API of this node, without a connection.
 
 use std::{
+    collections::BTreeMap,
     future::poll_fn,
+    net::SocketAddr,
     pin::pin,
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use admin_api::{
-    answer::Problem,
+    answer::{Gaps, Problem},
+    audit::CommandNote,
     call::Call,
     in_use::Activity,
-    routes::{GetActivity, GetCaller},
+    routes::{GetActivity, GetCaller, PostAuditCommands},
     tokens::{CallerView, Role},
 };
 use axum::{
@@ -22,6 +25,8 @@ use axum::{
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::Mutex;
 use tower::ServiceExt as _;
+
+use crate::Fields;
 
 /// Longest answer that a page is made from, bytes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
@@ -44,7 +49,24 @@ pub(crate) async fn timed<F: Future>(future: F) -> (F::Output, Duration) {
 }
 
 /// The last look at all handles, and until when it is shown.
-type Look = Arc<Mutex<Option<(Activity, Instant)>>>;
+type Look = Arc<Mutex<Option<(Activity, Provenance, Instant)>>>;
+
+/// How current and how complete some answers are.
+#[derive(Clone)]
+pub(crate) struct Provenance {
+    /// When the oldest was asked for.
+    pub(crate) since: SystemTime,
+    pub(crate) gaps: Gaps,
+}
+
+impl Default for Provenance {
+    fn default() -> Self {
+        Self {
+            since: SystemTime::now(),
+            gaps: Gaps::default(),
+        }
+    }
+}
 
 /// The API in the name of a caller.
 #[derive(Clone)]
@@ -56,6 +78,8 @@ pub(crate) struct Api {
     token: Option<HeaderValue>,
     caller: Option<CallerView>,
     look: Look,
+    /// Of all answers since [`Self::anew`].
+    provenance: Arc<parking_lot::Mutex<Provenance>>,
 }
 
 /// A question that came to nothing.
@@ -75,7 +99,20 @@ impl Api {
             token: None,
             caller: None,
             look: Look::default(),
+            provenance: Arc::default(),
         }
+    }
+
+    /// The same, for the answers of one rendering.
+    pub(crate) fn anew(&self) -> Self {
+        Self {
+            provenance: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn provenance(&self) -> Provenance {
+        self.provenance.lock().clone()
     }
 
     /// In the name of a caller, by its request and its token.
@@ -84,7 +121,7 @@ impl Api {
             extensions,
             token: Some(token),
             caller: None,
-            ..self.clone()
+            ..self.anew()
         }
     }
 
@@ -100,12 +137,13 @@ impl Api {
         } else {
             Role::Viewer
         };
-        let (name, net_name) = Default::default();
+        let (name, net_name, other_nodes) = Default::default();
         Self {
             caller: Some(CallerView {
                 name,
                 role,
                 net_name,
+                other_nodes,
             }),
             ..self.clone()
         }
@@ -127,6 +165,11 @@ impl Api {
         self.caller.as_ref().map_or("", |caller| &caller.net_name)
     }
 
+    /// The names and admin addresses of the other nodes; none until [`Self::know_caller`].
+    pub(crate) fn other_nodes(&self) -> impl Iterator<Item = (&String, &SocketAddr)> {
+        self.caller.iter().flat_map(|caller| &caller.other_nodes)
+    }
+
     /// The caller may change things.
     pub(crate) fn is_operator(&self) -> bool {
         self.caller
@@ -145,21 +188,50 @@ impl Api {
         })
     }
 
+    /// Refuses a viewer who wants to make a change, and has the audit log record that.
+    pub(crate) async fn require_operator_for(
+        &self,
+        change: &str,
+        fields: &Fields,
+    ) -> Result<(), Failed> {
+        const OBJECTS: [&str; 8] = [
+            "node", "client", "share", "path", "user", "group", "who", "address",
+        ];
+        if !self.is_operator() {
+            let objects = fields
+                .iter()
+                .filter(|(name, _)| OBJECTS.contains(&name.as_str()));
+            let note = CommandNote {
+                command: format!("“{change}” in the dashboard"),
+                about: serde_json::json!(BTreeMap::from_iter(objects)),
+            };
+            // The API refuses a viewer's note too, and so records it.
+            drop(self.call(PostAuditCommands(&note)).await);
+        }
+        self.require_operator()
+    }
+
     /// Who uses the cluster. That takes a look at every handle, which callers share.
     pub(crate) async fn activity(&self) -> Result<Activity, Failed> {
         let mut last = self.look.lock().await;
-        if let Some((activity, until)) = &*last
-            && Instant::now() < *until
-        {
-            return Ok(activity.clone());
-        }
-        // A task of its own: what it takes has its own pause, and counts for no page.
-        let own = self.clone();
-        let asked = async move { timed(own.call(GetActivity)).await };
-        let asked = tokio::spawn(asked).await;
-        let (activity, busy) = asked.map_err(|error| nonsense(&error))?;
-        let activity = activity?;
-        *last = Some((activity.clone(), Instant::now() + busy * PAUSES));
+        let (activity, provenance) = match &*last {
+            Some((activity, provenance, until)) if Instant::now() < *until => {
+                (activity.clone(), provenance.clone())
+            }
+            _ => {
+                // A task of its own: what it takes has its own pause, and counts for no page.
+                let own = self.anew();
+                let asked = async move { (timed(own.call(GetActivity)).await, own.provenance()) };
+                let asked = tokio::spawn(asked).await;
+                let ((activity, busy), provenance) = asked.map_err(|error| nonsense(&error))?;
+                let (activity, until) = (activity?, Instant::now() + busy * PAUSES);
+                *last = Some((activity.clone(), provenance.clone(), until));
+                (activity, provenance)
+            }
+        };
+        let mut own = self.provenance.lock();
+        own.since = own.since.min(provenance.since);
+        own.gaps.stale = own.gaps.stale.take().or(provenance.gaps.stale);
         Ok(activity)
     }
 
@@ -214,6 +286,7 @@ impl Api {
             Err(never) => match never {},
         };
         let status = response.status();
+        self.provenance.lock().gaps.add(response.headers());
         let body = to_bytes(response.into_body(), ANSWER_BYTES_MAX).await;
         let body = body.map_err(|error| nonsense(&error))?;
         if !status.is_success() {

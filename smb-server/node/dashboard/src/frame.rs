@@ -4,7 +4,7 @@ use maud::{DOCTYPE, Markup, html};
 
 use crate::{
     api::{Api, Failed},
-    view::{Section, View},
+    view::{Section, View, provenance},
 };
 
 /// The path and title of a page.
@@ -107,7 +107,10 @@ pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) ->
                 button .plain { "Log off" }
             }
         }
-        p #lost .bad hidden role="alert" {}
+        p #lost .bad hidden role="alert" {
+            "This node does not answer, so this page may be out of date."
+            @for (name, address) in api.other_nodes() { " " a href={ "https://" (address) "/" } { "Open " (name) } }
+        }
         @for (group, pages) in groups.iter().filter(|(_, pages)| pages.len() > 1 && is_open(pages)) {
             nav.tabs aria-label=(group) {
                 @for (to, name) in *pages {
@@ -123,7 +126,8 @@ pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) ->
 
 /// A page whose sections follow what happens.
 pub(crate) async fn of_view(api: &Api, view: &View) -> Result<Markup, Failed> {
-    let sections = view.sections(api).await?;
+    let (mut sections, provenance) = view.render(api).await?;
+    sections.insert(0, provenance::section(&provenance, None));
     let content = html! {
         h1 { (view.title()) }
         div data-live=[view.is_live().then(|| view.address())] {

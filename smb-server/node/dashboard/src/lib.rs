@@ -13,6 +13,7 @@ mod forms;
 mod frame;
 mod live;
 mod logon;
+mod once;
 mod sessions;
 mod verdict;
 mod view;
@@ -23,7 +24,7 @@ use axum::{
     Router,
     extract::{DefaultBodyLimit, Form, Path, Query, Request, State},
     http::{Extensions, HeaderMap, HeaderValue, StatusCode, header},
-    middleware::{Next, from_fn},
+    middleware::{Next, from_fn, from_fn_with_state},
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
@@ -52,6 +53,7 @@ pub(crate) struct Dashboard {
     api: Api,
     live: Live,
     sessions: sessions::Sessions,
+    submissions: once::Submissions,
 }
 
 /// The pages. `api`: the admin API; `own`: extensions of a request by which it knows the node
@@ -59,23 +61,28 @@ pub(crate) struct Dashboard {
 pub fn router(api: Router, own: Extensions, stop: CancellationToken) -> Router {
     let api = Api::new(api, own);
     let live = Live::new(api.clone(), stop);
+    let dashboard = Arc::new(Dashboard {
+        api,
+        live,
+        sessions: Default::default(),
+        submissions: Default::default(),
+    });
+    let changes = Router::new()
+        .route("/do/{action}", get(action::ask).post(action::carry_out))
+        .route("/edit/{form}", get(forms::show).post(forms::submit))
+        .route_layer(from_fn_with_state(Arc::clone(&dashboard), once::only));
     let paths = frame::pages()
         .map(|(path, _)| *path)
         .chain(["/share", "/acl"]);
     let pages = paths
         .fold(Router::new(), |pages, path| pages.route(path, get(page)))
         .route("/live", get(live::stream))
-        .route("/do/{action}", get(action::ask).post(action::carry_out))
-        .route("/edit/{form}", get(forms::show).post(forms::submit))
+        .merge(changes)
         .route("/login", get(logon::show).post(logon::log_on))
         .route("/logout", post(logon::log_off))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
         .layer(from_fn(guarded))
-        .with_state(Arc::new(Dashboard {
-            api,
-            live,
-            sessions: Default::default(),
-        }));
+        .with_state(dashboard);
     pages
         .route("/style.css", get(|| asset("text/css", STYLE)))
         .route("/script.js", get(|| asset("text/javascript", SCRIPT)))
@@ -92,8 +99,12 @@ async fn asset(kind: &'static str, text: &'static str) -> Response {
 
 /// Layer around all pages: refuses changes that another site's page asks for, and tells browsers
 /// what a page may do.
-async fn guarded(request: Request, next: Next) -> Response {
+async fn guarded(mut request: Request, next: Next) -> Response {
     let is_change = !request.method().is_safe();
+    if let Some(page) = request.uri().path_and_query().filter(|_| !is_change) {
+        let wanted = logon::WantedPage(page.to_string());
+        request.extensions_mut().insert(wanted);
+    }
     let mut response = if is_change && !logon::is_same_origin(request.headers()) {
         let text = "this request came from another site's page and was refused";
         (StatusCode::FORBIDDEN, text).into_response()
@@ -128,34 +139,25 @@ async fn with_printable_text(response: Response) -> Response {
 }
 
 impl Dashboard {
-    /// The same for a change.
-    async fn api_of_operator(
-        &self,
-        request: &Extensions,
-        headers: &HeaderMap,
-    ) -> Result<Api, Response> {
-        let api = self.api_of(request, headers).await?;
-        api.require_operator().map_err(Failed::into_response)?;
-        Ok(api)
-    }
-
     /// The API as the caller of a request may use it; the answer instead, if the caller has not
     /// logged on.
     async fn api_of(&self, request: &Extensions, headers: &HeaderMap) -> Result<Api, Response> {
         let Some(id) = logon::session_of(headers) else {
-            return Err(logon::needed(headers));
+            return Err(logon::needed(request, headers));
         };
         let Some(token) = self.sessions.token(id) else {
             return Err(logon::over(
+                request,
                 "the session has expired, or belongs to another node: log on again",
             ));
         };
         let mut api = self.api.of_caller(request.clone(), token);
         match api.know_caller().await {
             Ok(()) => Ok(api),
-            Err(failed) if failed.status == StatusCode::UNAUTHORIZED => {
-                Err(logon::over(&failed.text))
-            }
+            Err(failed) if failed.status == StatusCode::UNAUTHORIZED => Err(logon::over(
+                request,
+                "the session has ended, or its account has lost access: log on again",
+            )),
             Err(failed) => Err(failed.into_response()),
         }
     }

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Dashboard, Fields,
     api::{Api, PAUSES, timed},
-    view::{Section, View},
+    view::{Section, View, provenance},
 };
 
 /// Header of a stream of events.
@@ -108,19 +108,30 @@ impl Live {
 
 /// Renders a page again and again, until no page shows it.
 async fn render(api: Api, view: View, key: Key, feeds: Feeds) {
+    let mut shown = None;
     while let Some((number, sender, joined)) = begin(&feeds, &key) {
-        let (sections, busy) = timed(view.sections(&api)).await;
+        let (rendered, busy) = timed(view.render(&api)).await;
         let followed = u32::try_from(feeds.lock().len()).unwrap_or(u32::MAX);
         let awaited = feeds.lock().get(&key).map_or(0, |feed| feed.awaited);
-        if let Ok(sections) = sections {
-            sender.send_if_modified(|last| {
-                let sections = changed(&last.sections, sections, number);
-                let is_new = sections.iter().any(|section| section.changed == number);
-                let is_awaited = last.number < awaited;
-                *last = Rendering { number, sections };
-                is_new || is_awaited
-            });
-        }
+        // After a failure each page keeps its other sections, which may be newer than the feed's.
+        let (mut sections, failed) = match rendered {
+            Ok((sections, provenance)) => {
+                shown = Some(provenance);
+                (sections, None)
+            }
+            Err(failed) => (Vec::new(), Some(failed)),
+        };
+        sections.push(provenance::section(
+            shown.get_or_insert_default(),
+            failed.as_ref(),
+        ));
+        sender.send_if_modified(|last| {
+            let sections = changed(&last.sections, sections, number);
+            let is_new = sections.iter().any(|section| section.changed == number);
+            let is_awaited = last.number < awaited;
+            *last = Rendering { number, sections };
+            is_new || is_awaited
+        });
         let pause = busy.saturating_mul(PAUSES.saturating_mul(followed));
         tokio::time::sleep(PAUSE_MIN).await;
         tokio::select! {

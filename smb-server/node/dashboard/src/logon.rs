@@ -6,10 +6,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use admin_api::{routes::PostLogon, tokens::PasswordLogon};
+use admin_api::{escaped, routes::PostLogon, tokens::PasswordLogon};
 use axum::{
-    extract::{Request, State},
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    extract::{Query, Request, State},
+    http::{Extensions, HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse as _, Redirect, Response},
 };
 use maud::{Markup, html};
@@ -19,9 +19,32 @@ use crate::{Dashboard, Fields, FormFields, frame};
 /// Browsers take a cookie of this name only from the very host, over TLS, for all paths.
 const COOKIE: &str = "__Host-holdfast";
 /// Longest time in which a form must arrive.
-const FORM_MAX: Duration = Duration::from_secs(10);
+pub(crate) const FORM_MAX: Duration = Duration::from_secs(10);
 /// Longest token, bytes.
 const TOKEN_BYTES_MAX: usize = 200;
+
+/// The path and query of a request for a page, to which a logon leads back.
+#[derive(Clone)]
+pub(crate) struct WantedPage(pub(crate) String);
+
+fn wanted(request: &Extensions) -> &str {
+    request.get::<WantedPage>().map_or("/", |page| &page.0)
+}
+
+/// The page after a logon. It is on this node, whoever wrote the link.
+fn next_of(fields: &Fields) -> &str {
+    let is_local = |next: &&String| {
+        next.starts_with('/')
+            && !next.starts_with("//")
+            && next
+                .bytes()
+                .all(|byte| byte.is_ascii_graphic() && byte != b'\\')
+    };
+    fields
+        .get("next")
+        .filter(is_local)
+        .map_or("/", String::as_str)
+}
 
 /// The session id in the cookie.
 pub(crate) fn session_of(headers: &HeaderMap) -> Option<&str> {
@@ -63,7 +86,7 @@ pub(crate) fn is_same_origin(headers: &HeaderMap) -> bool {
 }
 
 /// The answer to a request without a cookie.
-pub(crate) fn needed(headers: &HeaderMap) -> Response {
+pub(crate) fn needed(request: &Extensions, headers: &HeaderMap) -> Response {
     // The first request after a click on another site's page comes without the cookie; the next
     // one, which this page makes, has it.
     let comes_from_elsewhere = headers
@@ -72,15 +95,15 @@ pub(crate) fn needed(headers: &HeaderMap) -> Response {
     if comes_from_elsewhere {
         return frame::again().into_response();
     }
-    Redirect::to("/login").into_response()
+    Redirect::to(&format!("/login?next={}", escaped(wanted(request)))).into_response()
 }
 
 /// The answer to a request whose token is not good any more.
-pub(crate) fn over(because: &str) -> Response {
+pub(crate) fn over(request: &Extensions, because: &str) -> Response {
     (
         StatusCode::UNAUTHORIZED,
         [(header::SET_COOKIE, cookie("", 0))],
-        form(Some(because)),
+        form(Some(because), wanted(request)),
     )
         .into_response()
 }
@@ -96,8 +119,8 @@ fn cookie(id: &str, seconds: u32) -> String {
 }
 
 /// GET /login.
-pub(crate) async fn show() -> Markup {
-    form(None)
+pub(crate) async fn show(Query(fields): Query<Fields>) -> Markup {
+    form(None, next_of(&fields))
 }
 
 /// POST /login.
@@ -108,7 +131,7 @@ pub(crate) async fn log_on(State(dashboard): State<Arc<Dashboard>>, request: Req
         Err(refused) => return refused,
     };
     let field = |name: &str| fields.get(name).cloned().unwrap_or_default();
-    let mut token = field("token");
+    let (mut token, next) = (field("token"), next_of(&fields));
     if fields.contains_key("user") {
         let (user, password) = (field("user"), field("password"));
         let (stranger, logon) = (
@@ -117,20 +140,22 @@ pub(crate) async fn log_on(State(dashboard): State<Arc<Dashboard>>, request: Req
         );
         match stranger.call(PostLogon(&logon)).await {
             Ok(created) => token = created.token,
-            Err(failed) => return (failed.status, form(Some(&failed.text))).into_response(),
+            Err(failed) => return (failed.status, form(Some(&failed.text), next)).into_response(),
         }
     }
     let Some(bearer) = bearer(token.trim()) else {
         let because = "a token starts with hfadmin1-; create one with `holdfast admin token add`";
-        return (StatusCode::BAD_REQUEST, form(Some(because))).into_response();
+        return (StatusCode::BAD_REQUEST, form(Some(because), next)).into_response();
     };
     let mut api = dashboard.api.of_caller(extensions, bearer.clone());
     match api.know_caller().await {
         Ok(()) => match dashboard.sessions.begin(bearer) {
-            Some(id) => ([(header::SET_COOKIE, cookie(&id, 0))], Redirect::to("/")).into_response(),
+            Some(id) => {
+                ([(header::SET_COOKIE, cookie(&id, 0))], Redirect::to(next)).into_response()
+            }
             None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         },
-        Err(failed) => (failed.status, form(Some(&failed.text))).into_response(),
+        Err(failed) => (failed.status, form(Some(&failed.text), next)).into_response(),
     }
 }
 
@@ -160,7 +185,7 @@ pub(crate) async fn log_off(
         .into_response()
 }
 
-fn form(because: Option<&str>) -> Markup {
+fn form(because: Option<&str>, next: &str) -> Markup {
     frame::plain(
         "Log on",
         &html! {
@@ -169,6 +194,7 @@ fn form(because: Option<&str>) -> Markup {
                 p .bad role="alert" { (because) }
             }
             form method="post" action="/login" {
+                input type="hidden" name="next" value=(next);
                 label for="user" { "User" }
                 input #user name="user" autocomplete="username" autocapitalize="none" required autofocus;
                 label for="password" { "Password" }
@@ -176,14 +202,10 @@ fn form(because: Option<&str>) -> Markup {
                 button { "Log on" }
             }
             form method="post" action="/login" {
+                input type="hidden" name="next" value=(next);
                 label for="token" { "Or an admin token" }
                 input #token name="token" type="password" autocomplete="off" required;
                 button .plain { "Log on with the token" }
-            }
-            p .quiet {
-                "An operator creates tokens with "
-                code { "holdfast admin token add NAME --role viewer" }
-                "; the role operator may also change things."
             }
         },
     )
@@ -201,6 +223,21 @@ mod tests {
                 (name, value.parse().unwrap())
             })
             .collect()
+    }
+
+    #[test]
+    fn a_logon_leads_only_to_a_page_of_this_node() {
+        let next = |text: &str| next_of(&[("next".to_owned(), text.to_owned())].into()).to_owned();
+        assert_eq!(next("/handles?share=a%20b"), "/handles?share=a%20b");
+        for foreign in [
+            "//example.org",
+            "/\\example.org",
+            "https://example.org",
+            "/\t/example.org",
+            "",
+        ] {
+            assert_eq!(next(foreign), "/", "{foreign}");
+        }
     }
 
     #[test]

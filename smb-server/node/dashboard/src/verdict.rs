@@ -3,12 +3,13 @@
 use admin_api::{
     health::{Code, Finding, Severity},
     in_use::Activity,
+    nodes::NodeCondition,
     readiness::{Readiness, ReadinessState},
 };
 use maud::{Markup, html};
 
 /// The clients that a finding affects, where they are known.
-fn affected(finding: &Finding, activity: &Activity) -> Option<String> {
+fn affected(finding: &Finding, activity: &Activity, nodes: &[NodeCondition]) -> Option<String> {
     if finding.is(Code::NoQuorum) || finding.is(Code::NoLeader) {
         return Some("all clients".to_owned());
     }
@@ -19,6 +20,19 @@ fn affected(finding: &Finding, activity: &Activity) -> Option<String> {
             away => format!("{away} handles wait for their clients"),
         });
     }
+    let at = nodes.iter().find(|it| Some(it.node) == finding.node);
+    let dropped = at.and_then(|it| {
+        it.machine
+            .as_ref()?
+            .dropped_clients
+            .get(finding.share.as_ref()?)
+    });
+    if let Some(clients) = dropped {
+        let clients = Vec::from_iter(clients.iter().map(ToString::to_string)).join(", ");
+        return Some(format!(
+            "clients that were disconnected from it, such as {clients}"
+        ));
+    }
     let mut shares = activity
         .shares
         .iter()
@@ -28,11 +42,22 @@ fn affected(finding: &Finding, activity: &Activity) -> Option<String> {
             .find(|share| Some(&share.share) == finding.share.as_ref())?
             .clients
         {
-            0 => "no client".to_owned(),
+            0 => "no client has a file open there now".to_owned(),
             1 => "1 client".to_owned(),
             count => format!("{count} clients"),
         },
     )
+}
+
+/// Whether a finding lasts until an operator acknowledges it.
+pub(crate) fn is_incident(finding: &Finding) -> bool {
+    [
+        Code::HandlesLost,
+        Code::NodeCrashed,
+        Code::BlocklistRestored,
+    ]
+    .into_iter()
+    .any(|code| finding.is(code))
 }
 
 /// Shows the parts between backticks as commands.
@@ -45,7 +70,7 @@ fn with_commands(text: &str) -> Markup {
 }
 
 /// The list, or that there is nothing on it.
-pub(crate) fn markup(findings: &[Finding], activity: &Activity) -> Markup {
+pub(crate) fn markup(findings: &[Finding], activity: &Activity, nodes: &[NodeCondition]) -> Markup {
     let is_critical = |finding: &Finding| finding.severity == Severity::Critical;
     let is_bad = findings.iter().any(is_critical);
     html! {
@@ -60,7 +85,7 @@ pub(crate) fn markup(findings: &[Finding], activity: &Activity) -> Markup {
                 @for finding in findings {
                     li .bad[is_critical(finding)] {
                         strong { (finding.message) } " " small .tag { (finding.code) }
-                        @if let Some(who) = affected(finding, activity) { span { "Affected: " (who) } }
+                        @if let Some(who) = affected(finding, activity, nodes) { span { "Affected: " (who) } }
                         span { "What to do: " (with_commands(&finding.hint)) }
                     }
                 }
@@ -84,7 +109,7 @@ pub(crate) fn readiness(readiness: &Readiness) -> Markup {
 
 #[cfg(test)]
 mod tests {
-    use admin_api::in_use::ShareUse;
+    use admin_api::{health::MachineFacts, in_use::ShareUse};
 
     use super::*;
 
@@ -100,19 +125,32 @@ mod tests {
             ..Activity::default()
         };
         assert!(
-            markup(&[], &activity)
+            markup(&[], &activity, &[])
                 .into_string()
                 .contains("No problems found")
         );
         let findings = [
             Finding::new(Code::NodeDown, "node fs2 is down", "run `a <b>`").at(2),
             Finding::new(Code::ShareDegraded, "<script> is full", "").of("<script>"),
+            Finding::new(Code::ShareUnavailable, "", "")
+                .of("gone")
+                .at(1),
         ];
-        let text = markup(&findings, &activity).into_string();
+        let machine = MachineFacts {
+            dropped_clients: [("gone".to_owned(), vec![[192, 0, 2, 7].into()])].into(),
+            ..MachineFacts::default()
+        };
+        let node = NodeCondition {
+            node: 1,
+            machine: Some(machine),
+            ..NodeCondition::default()
+        };
+        let text = markup(&findings, &activity, &[node]).into_string();
         for words in [
             "verdict bad",
             "3 handles wait",
             "2 clients",
+            "such as 192.0.2.7",
             "<code>a &lt;b&gt;</code>",
         ] {
             assert!(text.contains(words), "{words}: {text}");

@@ -51,6 +51,10 @@ fn pages(asked: &Arc<Asked>) -> Router {
                 Json(json!({"node": 1, "interval_s": 60, "samples": []}))
             }),
         )
+        .route(
+            "/api/v1/failovers",
+            get(|| async { ([("holdfast-missing-node", "3")], Json(json!([]))) }),
+        )
         .route("/api/v1/handles", get(|| async { Json(json!([])) }))
         .route(
             "/api/v1/handles/close",
@@ -108,7 +112,9 @@ const FOREIGN: &[(&str, &str)] = &[("sec-fetch-site", "cross-site")];
 async fn a_token_becomes_a_cookie_that_scripts_and_other_sites_cannot_use() {
     let pages = pages(&Arc::default());
     let away = ask(&pages, "GET /load", "", &[], "").await;
-    assert_eq!(away.headers()[header::LOCATION], "/login");
+    assert_eq!(away.headers()[header::LOCATION], "/login?next=%2Fload");
+    let back = ask(&pages, "POST /login", "", OWN, "token=viewer&next=%2Fload").await;
+    assert_eq!(back.headers()[header::LOCATION], "/load");
     // A click on another site's page brings no cookie: the page is loaded once more.
     let again = text(ask(&pages, "GET /load", "", FOREIGN, "").await).await;
     assert!(again.contains("http-equiv=\"refresh\""), "{again}");
@@ -168,6 +174,50 @@ async fn only_an_operators_own_page_changes_anything() {
         let answer = ask(&pages, none, "operator", &[], "").await;
         assert_eq!(answer.status(), StatusCode::NOT_FOUND, "{none}");
     }
+}
+
+#[tokio::test]
+async fn a_double_click_or_a_reload_does_not_repeat_an_action() {
+    let asked = Arc::default();
+    let pages = pages(&asked);
+    let cookie = log_on(&pages, "operator").await;
+    let headers = [OWN[0], ("cookie", &cookie)];
+    let close = async |form| text(ask(&pages, "POST /do/close", "", &headers, form).await).await;
+    let (first, second) = tokio::join!(close("id=7&once=a"), close("id=7&once=a"));
+    assert!(first.contains("The handle is closed.") && first == second);
+    assert_eq!(close("id=7&once=a").await, first);
+    assert_eq!(asked.closed.load(Ordering::Relaxed), 1);
+    close("id=7&once=b").await;
+    assert_eq!(asked.closed.load(Ordering::Relaxed), 2);
+}
+
+#[tokio::test]
+async fn a_page_names_the_nodes_that_an_empty_answer_lacks() {
+    let page = text(ask(&pages(&Arc::default()), "GET /failovers", "viewer", &[], "").await).await;
+    assert!(
+        page.contains("Node 3 is down or did not answer") && page.contains("As of"),
+        "{page}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_that_cannot_be_updated_says_so() {
+    let live = ask(
+        &pages(&Arc::default()),
+        "GET /live?of=/top",
+        "viewer",
+        &[],
+        "",
+    )
+    .await;
+    let first = live
+        .into_body()
+        .into_data_stream()
+        .next()
+        .await
+        .unwrap()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&first).contains("This page cannot be updated"));
 }
 
 async fn follow(pages: &Router) -> BodyDataStream {

@@ -122,6 +122,7 @@ async fn write(
         status: failed.map_or(0, |failure| u16::from(failure.code)),
         error: failed.map(|failure| failure.message.clone()),
         left_out: 0,
+        objects: Vec::new(),
     };
     let node = identity::load(data_dir).map_or(0, |identity| identity.node_id);
     audit::append_once(data_dir, node, entry).map_err(|error| error.to_string())

@@ -56,9 +56,13 @@ pub(super) async fn run(
     let deadline = tokio::time::Instant::now() + ACKNOWLEDGE_MAX;
     let mut pace = tokio::time::interval(super::LOOK_PAUSE);
     while pace.tick().await < deadline
-        && !ask(victim, PostFailoversAcknowledge, READY_MAX)
-            .await
-            .is_ok_and(|done| done.crashes > 0)
+        && !ask(
+            victim,
+            PostFailoversAcknowledge(&Default::default()),
+            READY_MAX,
+        )
+        .await
+        .is_ok_and(|done| done.crashes > 0)
     {}
     Ok(Some(report))
 }

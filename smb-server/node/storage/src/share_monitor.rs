@@ -364,6 +364,7 @@ impl ShareMonitor {
             let (name, path, count) = (&share.name, &share.settings.path, clients.len());
             match now {
                 Some(trouble) if !is_served => {
+                    server.share_health.note_dropped(share.id, &clients);
                     let trouble = admission::acl_store::refusal_of(share.id)
                         .map_or_else(|| trouble.to_string(), |refusal| refusal.to_string());
                     tracing::error!(

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     Secret,
-    answer::{Problem, STALE},
+    answer::{Gaps, Problem},
     call::Call,
 };
 
@@ -45,8 +45,8 @@ pub struct Answer {
     pub status: StatusCode,
     /// The body.
     pub body: Incoming,
-    /// The records that it comes from may be old, for this reason.
-    pub stale: Option<String>,
+    /// What it lacks, and whether it may be old.
+    pub gaps: Gaps,
     endpoint: String,
 }
 
@@ -77,15 +77,12 @@ impl Connection {
             .send_request(self.request(method, path, body)?)
             .await
             .map_err(broken)?;
-        let stale = answer
-            .headers()
-            .get(STALE)
-            .and_then(|text| text.to_str().ok())
-            .map(str::to_owned);
+        let mut gaps = Gaps::default();
+        gaps.add(answer.headers());
         Ok(Answer {
             status: answer.status(),
             body: answer.into_body(),
-            stale,
+            gaps,
             endpoint: self.endpoint.to_string(),
         })
     }

@@ -8,8 +8,8 @@ mod preset;
 pub use basic::{OPTION_NAMES, ShareOptions, ShareView, option_info};
 pub use features::{AUDITED, FeatureChange, OFFLINE_CACHING, ShareFeatures};
 pub use options::{
-    AclChange, AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, ShareSet, ShareUpdate,
-    directory_mode_of, mode_of,
+    AclAccount, AclChange, AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, ShareSet,
+    ShareUpdate, directory_mode_of, mode_of,
 };
 pub use preset::{Preset, UnknownPreset};
 

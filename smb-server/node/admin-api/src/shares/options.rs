@@ -181,14 +181,18 @@ pub enum AclStep {
     /// An entry, in the place of one of the same kind for the same account.
     Put(EntryView),
     /// The entries of an account go.
-    Remove {
-        /// The owner.
-        who: String,
-    },
+    Remove(AclAccount),
     /// Everybody may do what the files allow.
     Reset,
     /// These entries in the place of all others.
     Replace(Vec<EntryView>),
+}
+
+/// An account of an access list. Generators of clients need a name for it.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct AclAccount {
+    /// A user or group.
+    pub who: String,
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ pub(crate) async fn after_change(admin: &Admin, items: &[Item]) -> Vec<String> {
             Step::ShareAcl(it) => match &it.change {
                 AclStep::Put(entry) => (&it.name, std::slice::from_ref(entry)),
                 AclStep::Replace(entries) => (&it.name, &entries[..]),
-                AclStep::Remove { .. } | AclStep::Reset => continue,
+                AclStep::Remove(_) | AclStep::Reset => continue,
             },
             _ => continue,
         };

@@ -3,6 +3,7 @@
 pub(super) mod activity;
 pub mod protocols;
 mod views;
+mod wanted;
 
 use std::sync::Arc;
 
@@ -11,99 +12,18 @@ use admin_api::{
     in_use::{BlockRequest, BlockView, Ended, Ending, Filter, HandleView, LockView, SessionView},
 };
 use axum::{
-    Json,
+    Extension, Json,
     extract::{Query, State},
     http::StatusCode,
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use persistence_model::{
-    Command, Network, NodeId, Open, OpenId, OpenState, Outcome, Rejection, Session, SessionId,
-    State as Records, client_ip, fold_path,
+    Command, Open, OpenId, OpenState, Outcome, Rejection, SessionId, State as Records,
 };
-use smb_types::upcase::upcase;
 use views::{Wall, client_of, handle_view, lock_view, session_view};
+use wanted::{Wanted, network};
 
-use super::{Admin, Problem, change::carry_out, problem::Answer};
-
-/// A filter whose words have been understood.
-struct Wanted {
-    user: Option<String>,
-    client: Option<Network>,
-    node: Option<NodeId>,
-    share: Option<String>,
-    path: Option<String>,
-    away: bool,
-    limit: usize,
-}
-
-impl Wanted {
-    fn of(filter: &Filter) -> Result<Self, Problem> {
-        Ok(Self {
-            user: filter.user.as_ref().map(|user| upcase(user)),
-            client: filter.client.as_deref().map(network).transpose()?,
-            node: filter.node.map(NodeId),
-            share: filter.share.as_ref().map(|share| upcase(share)),
-            path: filter.path.as_deref().map(fold_path),
-            away: filter.away,
-            limit: filter.limit.unwrap_or(usize::MAX),
-        })
-    }
-
-    fn fits_user(&self, name: &str, sid: &smb_types::Sid) -> bool {
-        self.user
-            .as_ref()
-            .is_none_or(|user| *user == upcase(name) || *user == sid.to_string())
-    }
-
-    fn fits_client(&self, address: &str) -> bool {
-        self.client
-            .is_none_or(|network| client_ip(address).is_some_and(|ip| network.contains(ip)))
-    }
-
-    fn fits_session(&self, records: &Records, session: &Session) -> bool {
-        let on_share = || {
-            records
-                .opens_of_session(session.id)
-                .any(|open| self.fits_place(records, open))
-        };
-        !self.away
-            && self.node.is_none_or(|node| node == session.node)
-            && self.fits_user(&session.user_name, &session.user)
-            && self.fits_client(&session.client_address)
-            && ((self.share.is_none() && self.path.is_none()) || on_share())
-    }
-
-    fn fits_place(&self, records: &Records, open: &Open) -> bool {
-        let on_share = |share: &String| {
-            records
-                .share(open.share)
-                .is_some_and(|s| upcase(&s.name) == *share)
-        };
-        let beneath = |path: &String| {
-            let own = fold_path(&open.path);
-            let rest = own.strip_prefix(path.as_str());
-            path.is_empty()
-                || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['\\', ':']))
-        };
-        self.share.as_ref().is_none_or(on_share) && self.path.as_ref().is_none_or(beneath)
-    }
-
-    fn fits(&self, records: &Records, open: &Open) -> bool {
-        let client = client_of(records, open);
-        (!self.away || open.is_detached())
-            && self
-                .node
-                .is_none_or(|node| open.owner.is_some_and(|owner| owner.node == node))
-            && self.fits_user(client.user, &open.user)
-            && self.fits_client(client.address)
-            && self.fits_place(records, open)
-    }
-}
-
-fn network(text: &str) -> Result<Network, Problem> {
-    text.parse()
-        .map_err(|wrong| Problem::new(StatusCode::BAD_REQUEST, wrong))
-}
+use super::{Admin, Problem, caller::Objects, change::carry_out, problem::Answer};
 
 pub(super) async fn sessions(
     State(admin): State<Arc<Admin>>,
@@ -265,7 +185,7 @@ async fn fitting(admin: &Admin, wanted: &Wanted) -> Vec<OpenId> {
 pub(super) async fn close_sessions(
     State(admin): State<Arc<Admin>>,
     Json(ending): Json<Ending>,
-) -> Answer<Ended> {
+) -> Result<(Extension<Objects>, Json<Ended>), Problem> {
     let sessions: Vec<SessionId> = match ids(&ending)? {
         Some(ids) => ids.into_iter().map(SessionId).collect(),
         None => {
@@ -280,6 +200,10 @@ pub(super) async fn close_sessions(
             })
         }
     };
+    let objects = admin.store.with_state(|records| {
+        let known = sessions.iter().filter_map(|id| records.session(*id));
+        Objects::of(known.map(|it| format!("{} at {}", it.user_name, it.client_address)))
+    });
     let ended = end_sessions(&admin, sessions).await?;
     if ended.sessions == 0 && !ending.ids.is_empty() {
         return Err(Problem::new(
@@ -287,17 +211,27 @@ pub(super) async fn close_sessions(
             "there is no such session; `holdfast sessions` lists them",
         ));
     }
-    Ok(Json(ended))
+    Ok((Extension(objects), Json(ended)))
 }
 
 pub(super) async fn close_handles(
     State(admin): State<Arc<Admin>>,
     Json(ending): Json<Ending>,
-) -> Answer<Ended> {
+) -> Result<(Extension<Objects>, Json<Ended>), Problem> {
     let opens: Vec<OpenId> = match ids(&ending)? {
         Some(ids) => ids.into_iter().map(OpenId).collect(),
         None => fitting(&admin, &Wanted::of(&ending.filter)?).await,
     };
+    let objects = admin.store.with_state(|records| {
+        Objects::of(opens.iter().filter_map(|id| records.open(*id)).map(|open| {
+            let (share, client) = (records.name_of_share(open.share), client_of(records, open));
+            let share = share.unwrap_or_default();
+            format!(
+                "{share}\\{} of {} at {}",
+                open.path, client.user, client.address
+            )
+        }))
+    });
     let handles = end_handles(&admin, opens).await?;
     if handles == 0 && !ending.ids.is_empty() {
         return Err(Problem::new(
@@ -305,10 +239,8 @@ pub(super) async fn close_handles(
             "there is no such handle; `holdfast handles` lists them",
         ));
     }
-    Ok(Json(Ended {
-        sessions: 0,
-        handles,
-    }))
+    let sessions = 0;
+    Ok((Extension(objects), Json(Ended { sessions, handles })))
 }
 
 /// First no client comes in from there any more, then what is there ends, also the handles of those

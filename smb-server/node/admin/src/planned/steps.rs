@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use admin_api::{
     changes::Step,
     groups::GroupRequest,
-    shares::{AclStep, EntryView},
+    shares::{AclAccount, AclStep, EntryView},
     users::UserChange,
 };
 use persistence_model::Command;
@@ -138,7 +138,9 @@ fn accounts(step: &mut Step) -> Vec<&mut String> {
         Step::ShareAdd(share) => (Some(&mut share.valid_users), share.initial_acl.as_mut()),
         Step::ShareSet(update) => (update.options.valid_users.as_mut(), update.acl.as_mut()),
         Step::ShareAcl(request) => match &mut request.change {
-            AclStep::Put(EntryView { who, .. }) | AclStep::Remove { who } => return vec![who],
+            AclStep::Put(EntryView { who, .. }) | AclStep::Remove(AclAccount { who }) => {
+                return vec![who];
+            }
             AclStep::Replace(entries) => (None, Some(entries)),
             AclStep::Reset => (None, None),
         },

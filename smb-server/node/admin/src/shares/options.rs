@@ -1,7 +1,7 @@
 //! What the options of a share, and changes of its access list, make of its settings.
 
 use admin_api::shares::{
-    AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, ShareOptions, ShareView,
+    AclAccount, AclStep, BreakTimeoutChoice, CA_TIMEOUT_S_MAX, EntryView, ShareOptions, ShareView,
 };
 use persistence_model::{
     Network, OnBreakTimeout, ShareConfig, ShareSettings, State as Records, UnixUser,
@@ -154,7 +154,7 @@ pub(super) fn acl_applied(
                     .collect::<Result<Vec<_>, _>>()?,
             );
         }
-        AclStep::Remove { who } => {
+        AclStep::Remove(AclAccount { who }) => {
             if !acl.take(&sid_of(records, who)?) {
                 return Err(ShareError::NoEntry(who.clone()));
             }

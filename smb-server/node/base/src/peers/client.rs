@@ -5,7 +5,7 @@ use std::time::Duration;
 use admin_api::witness::Silent;
 use futures::future::join_all;
 use persistence::Store;
-use persistence_model::NodeId;
+use persistence_model::{Node, NodeId};
 
 use super::{
     call::{PagedCall, PeerCall, PeerError, encode},
@@ -40,6 +40,27 @@ impl<T> Replies<T> {
             }
         }
         Self { answered, missing }
+    }
+
+    /// Asks all other nodes that `has_part`, for what outlasts a node's process. A node that is
+    /// down is missing without being asked.
+    pub async fn of_others<F: Future<Output = Result<T, PeerError>>>(
+        store: &Store,
+        has_part: fn(&Node) -> bool,
+        ask: impl Fn(NodeId) -> F,
+    ) -> Self {
+        let others = store.with_state(|records| {
+            let others = records
+                .nodes()
+                .filter(|it| it.id != store.node() && has_part(it));
+            others.map(|it| it.id).collect()
+        });
+        let live = live_others(store);
+        let ask_if_live = |node| {
+            let asked = live.contains(&node).then(|| ask(node));
+            async move { asked.ok_or(PeerError::Down(node))?.await }
+        };
+        Self::gather(others, ask_if_live).await
     }
 }
 

@@ -11,6 +11,7 @@ use std::{
 
 use admin_api::{
     Secret,
+    answer::Gaps,
     call::Call,
     client::{Answer, ClientError, Connection, Endpoint, encode},
 };
@@ -98,6 +99,24 @@ impl AdminClient {
             Some(body) => self.post(&call.target(), &body),
             None => self.get(&call.target()),
         }
+    }
+
+    /// A GET whose response is gathered from the nodes. Also returns those that it lacks.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or refuses.
+    pub fn gather<C: Call<Reply: DeserializeOwned>>(
+        &self,
+        call: C,
+    ) -> Result<(C::Reply, Gaps), Failure> {
+        self.limited(async {
+            let answer = self.accepted(Method::GET, &call.target(), &[]).await?;
+            let gaps = Gaps {
+                stale: None,
+                ..answer.gaps.clone()
+            };
+            Ok((self.connection.decode(&answer.whole().await?)?, gaps))
+        })
     }
 
     /// GET.
@@ -212,7 +231,7 @@ impl AdminClient {
     ) -> Result<Answer, ClientError> {
         let answer = self.connection.ask(method, path, body).await?;
         let answer = answer.accepted().await?;
-        if let Some(because) = &answer.stale {
+        if let Some(because) = &answer.gaps.stale {
             warn(&format!(
                 "warning, this data from {} may be stale: {because}",
                 answer.endpoint()

@@ -25,7 +25,7 @@ pub struct AuditArgs {
     /// Number of entries, newest first
     #[arg(long, value_name = "N", default_value_t = LIMIT_DEFAULT)]
     pub limit: usize,
-    /// Include the entries of all running nodes
+    /// Include the entries of all nodes
     #[arg(long)]
     pub all_nodes: bool,
     /// Print one JSON object per line
@@ -102,7 +102,7 @@ fn access_line(event: &FileAccess) -> String {
     )
 }
 
-/// `holdfast audit`. Exit code 69 when a live node did not answer.
+/// `holdfast audit`. Exit code 69 when the entries of a node are missing.
 ///
 /// # Errors
 /// The node cannot be asked, or refuses.
@@ -169,6 +169,11 @@ fn line(entry: &Entry) -> String {
         .body
         .as_ref()
         .map_or(String::new(), |body| format!("   {body}"));
+    let objects: String = entry
+        .objects
+        .iter()
+        .map(|it| ["   ", it].concat())
+        .collect();
     let error = entry
         .error
         .as_ref()
@@ -179,7 +184,7 @@ fn line(entry: &Entry) -> String {
         String::new()
     };
     format!(
-        "{}  node {:<3} {:<16} {role:<9} {from:<22} {what:<8} {} {} {}{body}{error}{left_out}",
+        "{}  node {:<3} {:<16} {role:<9} {from:<22} {what:<8} {} {} {}{body}{objects}{error}{left_out}",
         entry.time, entry.node, entry.who, entry.status, entry.method, entry.route
     )
 }

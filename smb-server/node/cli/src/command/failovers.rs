@@ -1,13 +1,13 @@
 //! `holdfast failovers`.
 
 use admin_api::{
-    failovers::{Acknowledged, FailoverFile, FailoverView, PLAIN_HANDLES},
+    failovers::{Acknowledged, Acknowledgement, FailoverFile, FailoverView, PLAIN_HANDLES},
     routes::{GetFailovers, PostFailoversAcknowledge},
 };
 use clap::Args;
 use holdfast_base::exit::Failure;
 
-use super::{args::LookArgs, say, say_json};
+use super::{args::LookArgs, say, say_json, warn};
 use crate::client::AdminClient;
 
 /// `failovers`.
@@ -31,7 +31,7 @@ pub fn run(FailoversArgs { look, acknowledge }: &FailoversArgs) -> Result<(), Fa
         let done @ Acknowledged {
             crashes,
             lost_handles,
-        } = client.call(PostFailoversAcknowledge)?;
+        } = client.call(PostFailoversAcknowledge(&Acknowledgement::default()))?;
         if look.json {
             return say_json(&done);
         }
@@ -40,15 +40,16 @@ pub fn run(FailoversArgs { look, acknowledge }: &FailoversArgs) -> Result<(), Fa
         ));
         return Ok(());
     }
-    let all = client.call(GetFailovers)?;
+    let (all, gaps) = client.gather(GetFailovers)?;
+    gaps.lines().iter().for_each(|line| warn(line));
     if look.json {
         return say_json(&all);
     }
     all.iter().rev().for_each(print);
-    say(if all.is_empty() {
-        "no failover is on record"
-    } else {
-        PLAIN_HANDLES
+    say(match (all.is_empty(), gaps.missing_nodes.is_empty()) {
+        (true, true) => "no failover is on record",
+        (true, false) => "no failover is on record at the nodes that have answered",
+        (false, _) => PLAIN_HANDLES,
     });
     Ok(())
 }

@@ -32,6 +32,16 @@ pub struct FindArgs {
     pub json: bool,
 }
 
+impl FindArgs {
+    /// A script gets only what it has named.
+    fn filter(&self) -> Filter {
+        match self.json {
+            true => self.filter.clone(),
+            false => self.filter.for_search(),
+        }
+    }
+}
+
 /// What is ended.
 #[derive(Debug, Args)]
 pub struct EndArgs {
@@ -119,7 +129,7 @@ fn find<T: serde::de::DeserializeOwned + serde::Serialize>(
 /// # Errors
 /// The node cannot be asked.
 pub fn sessions(args: &FindArgs) -> Result<(), Failure> {
-    let Some(sessions) = find(args, GetSessions(&args.filter))? else {
+    let Some(sessions) = find(args, GetSessions(&args.filter()))? else {
         return Ok(());
     };
     say_heading(&[
@@ -160,7 +170,7 @@ pub fn sessions(args: &FindArgs) -> Result<(), Failure> {
 /// # Errors
 /// The node cannot be asked.
 pub fn handles(args: &FindArgs) -> Result<(), Failure> {
-    let Some(handles) = find(args, GetHandles(&args.filter))? else {
+    let Some(handles) = find(args, GetHandles(&args.filter()))? else {
         return Ok(());
     };
     say_heading(&[
@@ -188,7 +198,7 @@ pub fn handles(args: &FindArgs) -> Result<(), Failure> {
 /// # Errors
 /// The node cannot be asked.
 pub fn locks(args: &FindArgs) -> Result<(), Failure> {
-    let Some(locks) = find(args, GetLocks(&args.filter))? else {
+    let Some(locks) = find(args, GetLocks(&args.filter()))? else {
         return Ok(());
     };
     say_heading(&[

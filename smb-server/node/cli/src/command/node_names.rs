@@ -68,7 +68,8 @@ fn accepting(command: Command, names: Option<&Names>) -> Command {
 }
 
 fn id_of(text: &str, names: Option<&Names>) -> Result<u64, InvalidArgument> {
-    match (text.parse(), names) {
+    // Tables show a node as `node 2`.
+    match (text.trim_start_matches("node ").parse(), names) {
         (Ok(id), _) => Ok(id),
         (Err(_), None) => Ok(UNRESOLVED),
         (Err(_), Some(names)) => names.get(&text.to_lowercase()).copied().ok_or_else(|| {

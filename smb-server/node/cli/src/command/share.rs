@@ -10,8 +10,8 @@ use admin_api::{
         PostSharesRemove, PostSharesRename, PostSharesSet, PostSharesVerify,
     },
     shares::{
-        AclChange, AclStep, Added, CoherenceView, EntryView, Preset, ShareOptions, ShareSet,
-        ShareView,
+        AclAccount, AclChange, AclStep, Added, CoherenceView, EntryView, Preset, ShareOptions,
+        ShareSet, ShareView,
     },
 };
 use clap::{Args, Subcommand};
@@ -435,9 +435,9 @@ fn acl(command: &AclCommand) -> Result<(), Failure> {
         AclCommand::Remove(args) => (
             &args.at,
             &args.name,
-            AclStep::Remove {
+            AclStep::Remove(AclAccount {
                 who: args.who.clone(),
-            },
+            }),
         ),
         AclCommand::Reset(args) => (&args.at, &args.name, AclStep::Reset),
     };

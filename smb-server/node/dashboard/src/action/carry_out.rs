@@ -2,6 +2,7 @@
 
 use admin_api::{
     answer::Done,
+    failovers::Acknowledgement,
     in_use::{BlockRequest, Ended, Ending, Filter},
     nodes::{Drain, Drained, NodeWord},
     routes::{
@@ -13,7 +14,7 @@ use admin_api::{
 };
 use axum::http::StatusCode;
 
-use super::{Action, preview::count};
+use super::{Action, INCIDENTS, preview::count};
 use crate::{
     Fields,
     api::{Api, Failed},
@@ -26,7 +27,7 @@ pub(super) async fn carry_out(
     fields: &Fields,
 ) -> Result<String, Failed> {
     match action {
-        Action::Acknowledge => acknowledge(api).await,
+        Action::Acknowledge => acknowledge(api, fields).await,
         Action::Drain { node, on } => drain(api, *node, *on).await,
         Action::ConfirmDead { node } => confirm_dead(api, *node).await,
         Action::MoveClient { client } => {
@@ -129,8 +130,12 @@ fn destination(fields: &Fields) -> Result<u64, Failed> {
     })
 }
 
-async fn acknowledge(api: &Api) -> Result<String, Failed> {
-    let done = api.call(PostFailoversAcknowledge).await?;
+async fn acknowledge(api: &Api, fields: &Fields) -> Result<String, Failed> {
+    let shown = fields.get(INCIDENTS).and_then(|count| count.parse().ok());
+    let incidents = Some(shown.unwrap_or_default());
+    let done = api
+        .call(PostFailoversAcknowledge(&Acknowledgement { incidents }))
+        .await?;
     Ok(format!(
         "Acknowledged crashes: {}. Acknowledged lost handles: {}.",
         done.crashes, done.lost_handles

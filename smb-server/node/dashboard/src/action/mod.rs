@@ -16,8 +16,16 @@ use axum::{
 };
 use maud::{Markup, html};
 
-use crate::{Dashboard, Fields, Last, api::Api, frame, logon, view::filter_of};
+use crate::{
+    Dashboard, Fields, Last,
+    api::{Api, Failed},
+    frame, logon, once,
+    view::filter_of,
+};
 use admin_api::in_use::{Filter, HandleView};
+
+/// The field of an acknowledgement that identifies the incidents on its page.
+const INCIDENTS: &str = "incidents";
 
 /// An action with what it is about.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,8 +109,11 @@ async fn asked(
     parts: &Request<()>,
 ) -> Result<(Api, Action), Response> {
     let api = dashboard
-        .api_of_operator(parts.extensions(), parts.headers())
+        .api_of(parts.extensions(), parts.headers())
         .await?;
+    api.require_operator_for(name, fields)
+        .await
+        .map_err(Failed::into_response)?;
     let action = Action::of(name, fields).ok_or_else(|| {
         let text = "unknown action, or its target is missing";
         (StatusCode::NOT_FOUND, frame::of_failure(text)).into_response()
@@ -183,7 +194,7 @@ fn page(api: &Api, name: &str, fields: &Fields, preview: &Preview) -> Markup {
             }
         }
         form method="post" action={ "/do/" (name) } {
-            @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
+            (once::hidden(fields, |name| name == INCIDENTS))
             (preview.choice)
             button .danger { (preview.button) }
             " " a href="/" { "Cancel" }

@@ -2,13 +2,17 @@
 
 use admin_api::{
     in_use::{ClientView, Filter, HandleView, SessionView},
-    routes::{GetHandles, GetSessions, GetStatus},
+    nodes::NodeWord,
+    routes::{GetHandles, GetNodesDrain, GetSessions, GetStatus},
     status::{NodeState, Status},
 };
 use maud::{Markup, html};
 
-use super::{Action, Preview};
-use crate::api::{Api, Failed};
+use super::{Action, INCIDENTS, Preview};
+use crate::{
+    api::{Api, Failed},
+    verdict,
+};
 
 /// Handles that are shown; all are counted.
 const HANDLES_SHOWN: usize = 20;
@@ -18,7 +22,7 @@ const HANDLES_MAX: usize = 10_000;
 /// What an action will do.
 pub(super) async fn of(api: &Api, action: &Action) -> Result<Preview, Failed> {
     match action {
-Action::Acknowledge => Ok(acknowledge()),
+        Action::Acknowledge => acknowledge(api).await,
         Action::Drain { node, on: true } => drain(api, *node).await,
         Action::ConfirmDead { node } => Ok(Preview {
             title: format!("Confirm that node {node} is dead"),
@@ -126,6 +130,15 @@ async fn drain(api: &Api, node: u64) -> Result<Preview, Failed> {
         "Windows clients of continuously available shares move immediately and keep their handles; other clients stay until the node stops."
             .to_owned(),
     );
+    let risks = api
+        .call(GetNodesDrain(&NodeWord { id: node }))
+        .await?
+        .consequences;
+    lines.extend(
+        risks
+            .iter()
+            .map(|risk| format!("Do not stop this node now: {risk}.")),
+    );
     if status.leader == Some(node) {
         lines.push("This node is the leader: another node will be elected.".to_owned());
     }
@@ -215,12 +228,16 @@ pub(super) fn count(number: usize, what: &str) -> String {
     }
 }
 
-fn acknowledge() -> Preview {
-    Preview {
+async fn acknowledge(api: &Api) -> Result<Preview, Failed> {
+    let status: Status = api.call(GetStatus).await?;
+    let incidents = status.findings.iter().filter(|it| verdict::is_incident(it));
+    let mut lines: Vec<String> = incidents.map(|it| it.message.clone()).collect();
+    lines.push("These findings and their alerts end. The failover records stay.".to_owned());
+    Ok(Preview {
         title: "Acknowledge crashes and lost handles".to_owned(),
-        lines: vec!["Their findings and alerts end. The failover records stay.".to_owned()],
+        lines,
         handles: Vec::new(),
-        choice: html! {},
+        choice: html! { input type="hidden" name=(INCIDENTS) value=(status.incidents); },
         button: "Acknowledge",
-    }
+    })
 }

@@ -3,9 +3,8 @@
 
 const live = document.querySelector("[data-live]");
 const lost = document.getElementById("lost");
-// Other nodes, for when this one is gone.
-const others = () =>
-  [...document.querySelectorAll('#nodes a[href^="https:"]')].filter((a) => a.host !== location.host);
+// A node that is frozen keeps its connections open, so it is asked.
+const PROBE_MS = 4000;
 let source = null;
 // By section: the timer of a replacement that waits for the end of a click.
 const delayed = new Map();
@@ -44,25 +43,13 @@ function replace({ id, html }) {
 
 function follow() {
   source = new EventSource("/live?of=" + encodeURIComponent(live.dataset.live));
-  source.onopen = () => {
-    lost.hidden = true;
-  };
   source.onmessage = (event) => replace(JSON.parse(event.data));
   // The token is not good any more: the page leads to the form.
   source.addEventListener("over", () => location.reload());
   // Too many different pages are followed already.
   source.addEventListener("still", stop);
   source.onerror = () => {
-    if (lost.hidden) {
-      lost.replaceChildren("This node does not answer. ");
-      for (const other of others()) {
-        const link = document.createElement("a");
-        link.href = other.href;
-        link.textContent = "Look from " + other.textContent;
-        lost.append(link, " ");
-      }
-      lost.hidden = false;
-    }
+    probe();
     // Browsers give up on some errors; the node comes back.
     if (source.readyState === EventSource.CLOSED) {
       stop();
@@ -76,6 +63,12 @@ function stop() {
   source = null;
 }
 
+async function probe() {
+  if (document.hidden) return;
+  const options = { method: "HEAD", cache: "no-store", signal: AbortSignal.timeout(PROBE_MS) };
+  lost.hidden = await fetch("/script.js", options).then(() => true, () => false);
+}
+
 // A page that is not seen costs the node nothing.
 function look() {
   if (document.hidden) stop();
@@ -83,6 +76,7 @@ function look() {
 }
 
 showLocalTime(document);
+setInterval(probe, PROBE_MS);
 if (live) {
   document.addEventListener("visibilitychange", look);
   look();

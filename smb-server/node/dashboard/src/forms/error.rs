@@ -7,6 +7,8 @@ use admin_api::{options::OptionError, shares::UnknownPreset};
 pub(crate) enum FormError {
     #[error("the password is empty, or the two passwords differ")]
     Password,
+    #[error("nothing was saved, because “{0}” is empty: enter a number")]
+    Emptied(&'static str),
     #[error("{0:?} is not an IP address")]
     Address(String),
     #[error("write the address with its prefix length, like 192.0.2.20/24")]

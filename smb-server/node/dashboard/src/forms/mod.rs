@@ -24,7 +24,7 @@ use self::error::FormError;
 use crate::{
     Dashboard, Fields, Last,
     api::{Api, Failed},
-    frame, logon,
+    frame, logon, once,
 };
 
 /// Before the name of a hidden field with the value that a form was shown with.
@@ -208,6 +208,7 @@ impl Values<'_> {
 }
 
 async fn form_of(api: &Api, name: &str, fields: &Fields) -> Result<Form, Failed> {
+    api.require_operator_for(name, fields).await?;
     let values = Values(fields);
     let mut form = shares::form(api, name, &values).await?;
     if form.is_none() {
@@ -233,9 +234,7 @@ pub(crate) async fn show(
     request: Request,
 ) -> Result<Markup, Response> {
     let (parts, _) = request.into_parts();
-    let api = dashboard
-        .api_of_operator(&parts.extensions, &parts.headers)
-        .await?;
+    let api = dashboard.api_of(&parts.extensions, &parts.headers).await?;
     let form = form_of(&api, &name, &fields)
         .await
         .map_err(Failed::into_response)?;
@@ -253,7 +252,7 @@ pub(crate) async fn submit(
     request: Request,
 ) -> Result<Response, Response> {
     let (extensions, headers) = (request.extensions().clone(), request.headers().clone());
-    let api = dashboard.api_of_operator(&extensions, &headers).await?;
+    let api = dashboard.api_of(&extensions, &headers).await?;
     let mut fields = logon::fields_of(request).await?;
     let form = form_of(&api, &name, &fields)
         .await
@@ -278,15 +277,13 @@ pub(crate) async fn submit(
 }
 
 fn page(api: &Api, name: &str, form: &Form, fields: &Fields, refusal: Option<&str>) -> Markup {
-    let is_hidden = |field: &str| form.inputs.iter().all(|input| input.name != field);
+    let has_input = |field: &str| form.inputs.iter().any(|input| input.name == field);
     let content = html! {
         h1 { (form.title) }
         @for line in &form.lines { p { (line) } }
         @if let Some(refusal) = refusal { p .bad role="alert" { (refusal) } }
         form .edit method="post" action={ "/edit/" (name) } {
-            @for (name, value) in fields.iter().filter(|(name, _)| is_hidden(name)) {
-                input type="hidden" name=(name) value=(value);
-            }
+            (once::hidden(fields, has_input))
             @for inputs in form.inputs.chunk_by(|one, next| one.group == next.group) {
                 (group(inputs, fields, !form.is_folded || refusal.is_some()))
             }

@@ -7,7 +7,7 @@ use admin_api::changes::{Change, ChangePlan, PLAN};
 use axum::http::StatusCode;
 use serde_json::Value;
 
-use super::{Form, SHOWN, Values};
+use super::{Form, FormError, Input, Kind, SHOWN, Values};
 use crate::{
     Fields,
     api::{Api, Failed},
@@ -25,10 +25,13 @@ pub(super) async fn send(api: &Api, form: &Form, fields: &mut Fields) -> Result<
     if let Some(text) = take_current_values(form, fields) {
         return Err(conflict(text));
     }
-    let body = (form.body)(&Values(fields)).map_err(|error| Failed {
-        status: StatusCode::BAD_REQUEST,
-        text: error.to_string(),
-    })?;
+    let values = Values(fields);
+    let body = refuse_emptied(form, &values)
+        .and_then(|()| (form.body)(&values))
+        .map_err(|error| Failed {
+            status: StatusCode::BAD_REQUEST,
+            text: error.to_string(),
+        })?;
     let plan = match Change::of(form.route, &body) {
         // The request itself reports a refusal, and the audit log has it.
         Some(change) => api.post::<ChangePlan>(PLAN, &change).await.ok(),
@@ -55,6 +58,17 @@ pub(super) async fn send(api: &Api, form: &Form, fields: &mut Fields) -> Result<
     Ok(answer)
 }
 
+/// A request that lacks a number keeps the present one, which its user has deleted.
+fn refuse_emptied(form: &Form, values: &Values<'_>) -> Result<(), FormError> {
+    let is_emptied = |input: &&Input| {
+        matches!(input.kind, Kind::Number)
+            && !input.value.is_empty()
+            && values.optional(input.name).is_none()
+    };
+    let emptied = form.inputs.iter().find(is_emptied);
+    emptied.map_or(Ok(()), |input| Err(FormError::Emptied(input.label)))
+}
+
 /// Brings up to date the inputs that were changed elsewhere after the form was shown. Gives a
 /// message if its user has edited any of those.
 fn take_current_values(form: &Form, fields: &mut Fields) -> Option<String> {
@@ -79,8 +93,20 @@ fn take_current_values(form: &Form, fields: &mut Fields) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Input, Kind};
     use super::*;
+
+    #[test]
+    fn a_number_that_was_deleted_is_not_kept_silently() {
+        let inputs = [
+            Input::new("daily", "Daily", Kind::Number).value(&7),
+            Input::new("uid", "Uid", Kind::Number),
+        ];
+        let form = Form::new("", ("", ""), |_| Ok(())).asks(inputs);
+        for (typed, is_taken) in [("0", true), ("", false)] {
+            let fields = Fields::from([("daily".to_owned(), typed.to_owned())]);
+            assert_eq!(refuse_emptied(&form, &Values(&fields)).is_ok(), is_taken);
+        }
+    }
 
     #[test]
     fn a_user_whom_another_operator_has_removed_does_not_come_back() {

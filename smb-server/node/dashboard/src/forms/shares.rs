@@ -11,8 +11,8 @@ use admin_api::{
         PostSharesSnapshotsSchedule,
     },
     shares::{
-        AclChange, AclStep, EntryView, OPTION_NAMES, Preset, ShareOptions, ShareSet, ShareView,
-        option_info,
+        AclAccount, AclChange, AclStep, EntryView, OPTION_NAMES, Preset, ShareOptions, ShareSet,
+        ShareView, option_info,
     },
     size,
     snapshots::{METHODS, SnapshotCreate, SnapshotRemove, SnapshotSchedule},
@@ -44,8 +44,10 @@ pub(super) async fn form(
                 ),
                 ("Remove", PostSharesAcl::PATH),
             );
-            let change = |values: &Values<'_>| AclStep::Remove {
-                who: values.raw("who"),
+            let change = |values: &Values<'_>| {
+                AclStep::Remove(AclAccount {
+                    who: values.raw("who"),
+                })
             };
             Form::new(title, request, move |values| {
                 Ok(AclChange {

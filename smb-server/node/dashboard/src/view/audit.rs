@@ -27,7 +27,6 @@ pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section
     let row = |[time, change, from]: &[String; 3]| [date(time), text(change), text(from)];
     let markup = html! {
         p .quiet { "The newest changes and refusals. " code { "holdfast audit" } " shows older ones." }
-        @if !log.unanswered.is_empty() { p .bad { "The entries of " (log.unanswered.len()) " nodes are missing: they do not answer." } }
         (listing.table(table, &lines, |line| line.each_ref().map(Key::text), row))
     };
     Ok(vec![listing.search(), Section::new("audit", markup)])

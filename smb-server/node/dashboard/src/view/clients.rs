@@ -184,8 +184,5 @@ fn of_witness(found: &Found, is_operator: bool) -> Markup {
                 }
             }
         }
-        @for silent in &found.unanswered {
-            p .bad { "Node " (silent.node) " did not answer: " (silent.because) }
-        }
     }
 }

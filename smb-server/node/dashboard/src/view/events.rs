@@ -40,7 +40,11 @@ fn row(api: &Api, recent: &RecentEvent) -> [Markup; 3] {
         .map(|search| link("/audit", &[("q", search)], "By whom?"));
     [
         clock(&recent.time),
-        html! { (event.kind.replace('_', " ")) @if recent.count > 1 { " ×" (recent.count) } },
-        html! { (event.text) @if let Some(who) = who { " " (who) } },
+        html! { (event.kind.replace('_', " ")) },
+        html! {
+            (event.text)
+            @if recent.count > 1 { " " span .quiet { "and " (recent.count - 1) " more of this kind" } }
+            @if let Some(who) = who { " " (who) }
+        },
     ]
 }

@@ -20,10 +20,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
              failover keep up to 50 records, also across restarts. " (PLAIN_HANDLES)
         }
         @if failovers.is_empty() {
-            p { "No failover is on record." }
-        }
-        @for node in failovers.first().into_iter().flat_map(|it| &it.missing_nodes) {
-            p.doubtful { "Node " (node) " did not answer, so its records are missing." }
+            p { "The nodes that have answered have no failover on record." }
         }
         @for failover in &failovers { (of_failover(failover)) }
     };

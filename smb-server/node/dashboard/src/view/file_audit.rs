@@ -53,9 +53,6 @@ fn results(found: &FileAccesses) -> Markup {
     let columns = ["Time", "User", "Operation", "Share", "Path", "Result"];
     let none = "No event matches. Only shares with the option audit record file access.";
     html! {
-        @for silent in &found.unanswered {
-            p .bad { "The events of node " (silent.node) " are missing: " (silent.because) }
-        }
         @if found.events.len() >= LIMIT_DEFAULT {
             p .quiet { "The newest " (LIMIT_DEFAULT) " events. Narrow the search to see older ones." }
         }

@@ -3,8 +3,9 @@
 use admin_api::{
     in_use::{Activity, BreakView, Filter, HandleView},
     nodes::NodeCondition,
-    routes::{GetHandles, GetNodes},
+    routes::{GetHandles, GetNodes, GetStatus},
 };
+use axum::http::StatusCode;
 use maud::{Markup, html};
 
 use super::{Section, action, clock};
@@ -13,10 +14,19 @@ use crate::api::{Api, Failed};
 /// Handles that are listed; the filter finds the others.
 const HANDLES_MAX: usize = 200;
 
-pub(super) async fn sections(api: &Api, filter: &Filter) -> Result<Vec<Section>, Failed> {
+pub(super) async fn sections(
+    api: &Api,
+    filter: &Filter,
+    node_name: Option<&str>,
+) -> Result<Vec<Section>, Failed> {
+    let node = match node_name {
+        Some(name) => Some(id_of(api, name).await?),
+        None => filter.node,
+    };
     let limited = Filter {
+        node,
         limit: Some(HANDLES_MAX),
-        ..filter.clone()
+        ..filter.for_search()
     };
 
     let (activity, nodes, handles) = tokio::join!(
@@ -31,9 +41,23 @@ pub(super) async fn sections(api: &Api, filter: &Filter) -> Result<Vec<Section>,
         Section::new("waits", waits(&nodes, is_operator)),
         Section::new("breaks", breaks(&activity.breaks)),
         // Typed in, and so never changed from here.
-        Section::new("filter", form(filter)),
+        Section::new("filter", form(filter, node_name)),
         Section::new("handles", list(&handles?, is_operator)),
     ])
+}
+
+async fn id_of(api: &Api, name: &str) -> Result<u64, Failed> {
+    let nodes = api.call(GetStatus).await?.nodes;
+    // The overview shows a node as `fs2 (2)`.
+    let wanted = name.split(" (").next().unwrap_or(name).to_lowercase();
+    let found = nodes.iter().find(|it| it.name.to_lowercase() == wanted);
+    found.map(|it| it.id).ok_or_else(|| Failed {
+        status: StatusCode::NOT_FOUND,
+        text: format!(
+            "there is no node {name}; the nodes are {}",
+            Vec::from_iter(nodes.iter().map(|it| &*it.name)).join(", ")
+        ),
+    })
 }
 
 fn classes(activity: &Activity) -> Markup {
@@ -140,8 +164,8 @@ fn breaks(breaks: &[BreakView]) -> Markup {
     }
 }
 
-fn form(filter: &Filter) -> Markup {
-    let node = filter.node.map(|node| node.to_string());
+fn form(filter: &Filter, node_name: Option<&str>) -> Markup {
+    let node = (filter.node.map(|node| node.to_string())).or(node_name.map(str::to_owned));
     let fields = [
         ("user", "User", &filter.user),
         ("client", "Client", &filter.client),

@@ -54,7 +54,6 @@ fn markup(load: &LoadView, now: u64) -> Markup {
             @if load.node == 0 { a href="/load?here=true" { "This node only" } }
             @else { a href="/load" { "The whole cluster" } }
         }
-        (missing(load))
         @if load.samples.is_empty() {
             p { "The charts appear one minute after the node starts." }
         } @else {
@@ -115,19 +114,10 @@ pub(super) fn overview(load: &LoadView) -> Markup {
     ];
     html! {
         h2 { "Load" }
-        (missing(load))
         @if load.samples.is_empty() {
             p.quiet { "The chart appears one minute after the node starts." }
         } @else {
             (chart("Data in the last hour", (oldest, newest), &curves, |rate| format!("{}/s", bytes(rate))))
-        }
-    }
-}
-
-fn missing(load: &LoadView) -> Markup {
-    html! {
-        @for node in &load.missing_nodes {
-            p.doubtful { "Node " (node) " did not answer, so its load is missing." }
         }
     }
 }

@@ -12,6 +12,7 @@ mod handles;
 mod listing;
 mod load;
 mod overview;
+pub(crate) mod provenance;
 mod settings;
 pub(crate) mod shares;
 mod storage;
@@ -27,7 +28,7 @@ use maud::{Markup, html};
 use self::listing::{Key, Listing};
 use crate::{
     Fields,
-    api::{Api, Failed},
+    api::{Api, Failed, Provenance},
 };
 
 /// A part of a page that changes by itself.
@@ -47,10 +48,13 @@ impl Section {
 pub(crate) enum View {
     Overview,
     Clients(Listing),
-    Handles(Filter),
+    /// With the name of a node, if the filter has that instead of its id.
+    Handles(Filter, Option<String>),
     Events(Listing),
     Failovers,
-    Load { is_cluster: bool },
+    Load {
+        is_cluster: bool,
+    },
     Top(TopOrder),
     Shares(Listing),
     Share(String),
@@ -68,7 +72,12 @@ impl View {
         Some(match path {
             "/" => Self::Overview,
             "/clients" => Self::Clients(Listing::of(fields)),
-            "/handles" => Self::Handles(filter_of(fields)),
+            "/handles" => {
+                let filter = filter_of(fields);
+                let name = fields.get("node").map(|name| name.trim().to_owned());
+                let name = name.filter(|name| !name.is_empty() && filter.node.is_none());
+                Self::Handles(filter, name)
+            }
             "/events" => Self::Events(Listing::of(fields)),
             "/failovers" => Self::Failovers,
             "/load" => Self::Load {
@@ -116,7 +125,7 @@ impl View {
         match self {
             Self::Overview => "/",
             Self::Clients(_) => "/clients",
-            Self::Handles(_) => "/handles",
+            Self::Handles(..) => "/handles",
             Self::Events(_) => "/events",
             Self::Failovers => "/failovers",
             Self::Load { .. } => "/load",
@@ -133,7 +142,14 @@ impl View {
     /// Path and query, the same for the same choices.
     pub(crate) fn address(&self) -> String {
         match self {
-            Self::Handles(filter) => filter.applied_to(self.path()),
+            Self::Handles(filter, name) => {
+                let address = filter.applied_to(self.path());
+                let separator = if address.contains('?') { '&' } else { '?' };
+                let node = name
+                    .iter()
+                    .map(|it| format!("{separator}node={}", escaped(it)));
+                [address].into_iter().chain(node).collect()
+            }
             Self::Load { is_cluster: false } => "/load?here=true".to_owned(),
             Self::Top(order) => format!("/top{}", top::query(*order)),
             Self::Shares(listing) | Self::Events(listing) | Self::Clients(listing) => {
@@ -153,12 +169,17 @@ impl View {
         item.map_or("", |(_, title)| title).to_owned()
     }
 
-    /// Its sections as they are now.
-    pub(crate) async fn sections(&self, api: &Api) -> Result<Vec<Section>, Failed> {
+    /// Its sections as they are now, and the provenance of their data.
+    pub(crate) async fn render(&self, api: &Api) -> Result<(Vec<Section>, Provenance), Failed> {
+        let api = api.anew();
+        Ok((self.sections(&api).await?, api.provenance()))
+    }
+
+    async fn sections(&self, api: &Api) -> Result<Vec<Section>, Failed> {
         match self {
             Self::Overview => overview::sections(api).await,
             Self::Clients(listing) => clients::sections(api, listing).await,
-            Self::Handles(filter) => handles::sections(api, filter).await,
+            Self::Handles(filter, node) => handles::sections(api, filter, node.as_deref()).await,
             Self::Events(listing) => events::sections(api, listing).await,
             Self::Failovers => failovers::sections(api).await,
             Self::Load { is_cluster } => load::sections(api, *is_cluster).await,
@@ -184,11 +205,11 @@ pub(crate) fn filter_of(fields: &Fields) -> Filter {
     Filter {
         user: text("user"),
         client: text("client"),
-        node: text("node").and_then(|node| node.parse().ok()),
+        node: text("node").and_then(|node| node.trim_start_matches("node ").parse().ok()),
         share: text("share"),
         path: text("path"),
         away: fields.contains_key("away"),
-        limit: None,
+        ..Filter::default()
     }
 }
 
@@ -335,6 +356,8 @@ pub(crate) mod tests {
             "/handles?share=a%26b%3D%3Cc%3E&node=2&away=true"
         );
         assert_eq!(View::of_address(&view.address()), Some(view));
+        let by_name = View::of_address("/handles?node=fs2").unwrap();
+        assert_eq!(by_name.address(), "/handles?node=fs2");
         for path in ["", "/x", "//", "/api/v1/users"] {
             assert_eq!(View::of_address(path), None, "{path}");
         }

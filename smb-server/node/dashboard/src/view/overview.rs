@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use admin_api::{
-    health::{Code, Finding},
+    health::Finding,
     in_use::{Activity, ShareUse},
     load::OfLoad,
     nodes::{NodeCondition, ShareRate},
@@ -39,7 +39,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     let findings = &status.findings;
     let is_operator = api.is_operator();
     Ok(vec![
-        Section::new("verdict", verdict::markup(findings, &activity)),
+        Section::new("verdict", verdict::markup(findings, &activity, &nodes)),
         Section::new("incidents", incidents(findings, is_operator)),
         Section::new("readiness", verdict::readiness(&status.readiness)),
         Section::new("numbers", numbers(&status, &activity)),
@@ -212,6 +212,8 @@ fn of_share(
     nodes: &[NodeCondition],
     (has_owners, is_operator): (bool, bool),
 ) -> Markup {
+    let has_server =
+        (status.nodes.iter()).any(|it| it.state != NodeState::Down && !it.smb.is_empty());
     let troubles = status.troubles.iter();
     let troubles: Vec<_> = troubles.filter(|t| t.share == share.share).collect();
     let rates = nodes.iter().flat_map(|node| &node.shares);
@@ -229,7 +231,9 @@ fn of_share(
                 @if !share.comment.is_empty() { " " span .quiet { (share.comment) } }
             }
             td data-label="State" {
-                @if troubles.is_empty() { span .state .good { "served" } }
+                @if !status.majority { span .state .bad { "not served: no quorum" } }
+                @else if !has_server { span .state .bad { "not served: no file server is up" } }
+                @else if troubles.is_empty() { span .state .good { "served" } }
                 @for trouble in troubles {
                     span .state .bad[!trouble.served] .doubtful[trouble.served] {
                         "node " (trouble.node) ": " (trouble.text)
@@ -258,7 +262,7 @@ fn of_share(
 
 fn incidents(findings: &[Finding], is_operator: bool) -> Markup {
     html! {
-        @if findings.iter().any(|it| it.is(Code::HandlesLost) || it.is(Code::NodeCrashed) || it.is(Code::BlocklistRestored)) {
+        @if findings.iter().any(verdict::is_incident) {
             p {
                 a.action href="/failovers" { "Show the failovers" } " "
                 @if is_operator { (action("acknowledge", &[], "Acknowledge …")) }
@@ -291,6 +295,18 @@ mod tests {
             text.contains("share=%3Cscript%3Ealert%281%29%3C%2Fscript%3E%22%27%26"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn without_a_quorum_no_share_is_served() {
+        let state = |majority| {
+            let status = Status {
+                majority,
+                ..status()
+            };
+            of_share(&ShareUse::default(), &status, &[], (false, false)).into_string()
+        };
+        assert!(state(true).contains(">served<") && !state(false).contains(">served<"));
     }
 
     #[test]

@@ -40,7 +40,6 @@ fn markup(top: &TopView, chosen: TopOrder) -> Markup {
                 " "
             }
         }
-        @for node in &top.missing_nodes { p { "Node " (node) " has not reported its requests." } }
         h2 { "Files" } (list("File", &top.files))
         h2 { "Clients" } (list("Client", &top.clients))
         h2 { "Users" } (list("User", &top.users))

@@ -86,6 +86,7 @@ pub(super) mod tests {
             status: 200,
             error: None,
             left_out: 0,
+            objects: Vec::new(),
         }
     }
 

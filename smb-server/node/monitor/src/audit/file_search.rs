@@ -1,15 +1,16 @@
 //! Searches one node's audit log of file access, the newest events first.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    path::Path,
-};
+use std::{net::SocketAddr, path::Path};
 
-use admin_api::file_audit::{FileAccess, FileSearch, LIMIT_DEFAULT, LIMIT_MAX};
+use admin_api::{
+    file_audit::{FileAccess, FileSearch, LIMIT_DEFAULT, LIMIT_MAX},
+    in_use::place_of,
+};
 use holdfast_base::{
     may_hang,
     peers::{PagedCall, PeerCall},
 };
+use persistence_model::client_ip;
 use serde::{Deserialize, Serialize};
 use smb_server::file_audit::Operation;
 use smb_types::upcase::{eq_ignore_case, upcase};
@@ -56,11 +57,10 @@ impl Search {
     pub fn of(mut wanted: FileSearch) -> Result<Self, SearchError> {
         wanted.since = wanted.since.as_deref().map(time_of).transpose()?;
         wanted.until = wanted.until.as_deref().map(time_of).transpose()?;
-        wanted.path = wanted.path.map(|path| upcase(&path.replace('/', "\\")));
+        let (share, path) = place_of(wanted.share.as_deref(), wanted.path.as_deref());
+        (wanted.share, wanted.path) = (share, path.as_deref().map(upcase));
         if let Some(client) = &mut wanted.client {
-            let address: IpAddr = client
-                .parse()
-                .map_err(|_| SearchError::Client(client.clone()))?;
+            let address = client_ip(client).ok_or_else(|| SearchError::Client(client.clone()))?;
             *client = address.to_canonical().to_string();
         }
         let words = Operation::ALL.map(Operation::word);
@@ -119,18 +119,22 @@ impl Search {
                     .client
                     .parse()
                     .is_ok_and(|client: SocketAddr| client.ip().to_string() == ip)
-            }) && holds(&wanted.share, &|share| eq_ignore_case(share, &event.share))
-                && holds(&wanted.path, &|part| {
-                    event
-                        .new_path
-                        .iter()
-                        .chain([&event.path])
-                        .any(|path| upcase(path).contains(part))
-                })
-                && holds(&wanted.operation, &|word| {
-                    word.eq_ignore_ascii_case(&event.operation)
-                })
-                && (!wanted.denied || event.result != "ok"))
+            }) && holds(&wanted.share, &|share| {
+                // A shadow copy is a share of its own, `NAME@{ID}`.
+                let origin = event.share.split_once("@{").map(|(origin, _)| origin);
+                origin
+                    .into_iter()
+                    .chain([&*event.share])
+                    .any(|own| eq_ignore_case(share, own))
+            }) && holds(&wanted.path, &|part| {
+                event
+                    .new_path
+                    .iter()
+                    .chain([&event.path])
+                    .any(|path| upcase(path).contains(part))
+            }) && holds(&wanted.operation, &|word| {
+                word.eq_ignore_ascii_case(&event.operation)
+            }) && (!wanted.denied || event.result != "ok"))
     }
 
     /// Reads a log of `log_bytes` until it has the limit, or lines of `page_bytes`. Blocks.
@@ -239,6 +243,26 @@ pub enum SearchError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_search_for_a_share_finds_its_shadow_copies_and_takes_what_the_list_shows() {
+        let event = FileAccess {
+            share: "data@{5f1c}".to_owned(),
+            client: "192.0.2.7:50112".to_owned(),
+            path: r"plans\Q1.xlsx".to_owned(),
+            ..FileAccess::default()
+        };
+        for (search, is_found) in [
+            (serde_json::json!({"share": "DATA"}), true),
+            (serde_json::json!({"share": "dat"}), false),
+            (serde_json::json!({"client": "192.0.2.7:50112"}), true),
+            (serde_json::json!({"path": r"\\FILES\data\plans"}), true),
+            (serde_json::json!({"path": r"\\FILES\other\plans"}), false),
+        ] {
+            let checked = Search::of(serde_json::from_value(search.clone()).unwrap()).unwrap();
+            assert_eq!(checked.fits(&event), is_found, "{search}");
+        }
+    }
 
     #[test]
     fn pages_give_each_event_once_also_when_times_are_equal_or_out_of_order() {

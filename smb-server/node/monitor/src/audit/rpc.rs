@@ -59,5 +59,6 @@ fn entry(change: RemoteChange) -> Entry {
         status,
         error: error.map(str::to_owned),
         left_out: 0,
+        objects: Vec::new(),
     }
 }

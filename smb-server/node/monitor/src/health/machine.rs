@@ -72,6 +72,7 @@ pub(crate) fn facts(
             let problems = server.config.listeners.problems.lock();
             problems.values().take(FULLEST_MAX).cloned().collect()
         }),
+        dropped_clients: server.map_or_else(BTreeMap::new, |it| dropped_clients(store, it)),
         descriptors: descriptors(),
         descriptors_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
         settings: settings(config),
@@ -92,6 +93,18 @@ pub(crate) fn facts(
             )
         }),
     }
+}
+
+fn dropped_clients(
+    store: &Store,
+    server: &smb_server::Server,
+) -> BTreeMap<String, Vec<std::net::IpAddr>> {
+    let dropped = server.share_health.dropped_clients(FULLEST_MAX).into_iter();
+    store.with_state(|state| {
+        let named =
+            dropped.filter_map(|(id, clients)| Some((state.share(id)?.name.clone(), clients)));
+        named.take(FULLEST_MAX).collect()
+    })
 }
 
 /// The refusals that the records cannot hold until the upgrade has finished.
