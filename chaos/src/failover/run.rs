@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use admin_api::{failovers::FailoverView, routes::GetFailovers};
 use anyhow::{Context as _, bail};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -28,6 +29,8 @@ const WARM_UP_BLOCKS: usize = 8;
 const AFTER_BLOCKS: usize = 16;
 /// How long the intruder goes on after the reclaim.
 const AFTER_RECLAIM: Duration = Duration::from_millis(500);
+/// Each node times a failover by when it applies the events, which can be late on a busy machine.
+const RECORD_TOLERANCE: Duration = Duration::from_secs(3);
 /// Blocks read at once when everything is checked.
 const CHECK_BLOCKS: u64 = 16;
 
@@ -311,7 +314,12 @@ async fn write_and_kill(
         errors.push("the writer went on without reclaiming its handle".to_owned());
     }
     errors.extend(work.close().await);
+    let outage = first_write.map(|first| first.at.saturating_duration_since(killed_at));
     if plan.variant != Variant::All {
+        if let Some(outage) = outage {
+            let compared = compare_record(cluster, roles.killed[0], outage).await;
+            errors.extend(compared.err().map(|error| format!("{error:#}")));
+        }
         for node in &roles.killed {
             cluster.restart(*node).await?;
         }
@@ -322,8 +330,7 @@ async fn write_and_kill(
     Ok(RunReport {
         variant: plan.variant,
         seed: plan.seed,
-        outage_ms: first_write
-            .map(|f| f.at.saturating_duration_since(killed_at).as_secs_f64() * 1000.0),
+        outage_ms: outage.map(|it| it.as_secs_f64() * 1000.0),
         acknowledged: work.writers.iter().map(|w| w.count()).sum(),
         lost,
         errors,
@@ -333,6 +340,22 @@ async fn write_and_kill(
         killed_at,
         longest_silence_ms: work.writers.iter().map(|w| longest_silence(w)).collect(),
     })
+}
+
+/// The cluster's record of the failover must show the writer, with no longer a pause than it had.
+async fn compare_record(cluster: &Cluster, killed: usize, outage: Duration) -> anyhow::Result<()> {
+    let survivor = (killed + 1) % cluster.nodes.len();
+    let all = cluster.admin_get(survivor, GetFailovers::PATH).await?;
+    let all: Vec<FailoverView> = serde_json::from_value(all)?;
+    let record = all.iter().find(|it| it.node == cluster.nodes[killed].id);
+    let record = record.context("the failover is not on record")?;
+    let pause_ms = record.clients.iter().map(|it| it.pause_ms).min();
+    let pause_ms = pause_ms.with_context(|| format!("the record has no client: {record:?}"))?;
+    anyhow::ensure!(
+        Duration::from_millis(pause_ms.unsigned_abs()) <= outage + RECORD_TOLERANCE,
+        "the writer paused for {outage:?}, but the record says {pause_ms} ms: {record:?}"
+    );
+    Ok(())
 }
 
 /// When the first writer was away: from the kill to its reclaim, and again whenever it lost its
