@@ -468,3 +468,18 @@ async fn the_next_holder_resets_quic_connections() {
         quic::connections_follow_the_address().await;
     }
 }
+
+/// Gives a test a network of its own with 192.0.2.1/24 on the interface `lan`. False: this process
+/// has run the test in another one.
+pub(crate) fn has_own_lan() -> bool {
+    let script = "ip link add lan type veth peer name switch; ip link set lan up; \
+        ip link set switch up; ip address add 192.0.2.1/24 dev lan";
+    let is_inside = lab::isolated(lab::Namespaces::Network, "").is_some();
+    if is_inside {
+        let made = std::process::Command::new("sh")
+            .args(["-ec", script])
+            .status();
+        assert!(made.unwrap().success());
+    }
+    is_inside
+}

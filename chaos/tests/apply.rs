@@ -142,6 +142,7 @@ async fn a_cluster_matches_its_file() {
 const WITH_USERS: &str = r#"
 [floating-ips."192.0.2.20"]
 prefix = 24
+interface = "lan"
 
 [users.carl]
 uid = 3001
@@ -157,6 +158,9 @@ path = "DIR"
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_has_users_presets_and_floating_ips() {
+    if !crate::addresses::has_own_lan() {
+        return;
+    }
     let options = ClusterOptions {
         nodes: 1,
         ..ClusterOptions::default()

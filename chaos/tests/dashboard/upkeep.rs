@@ -1,9 +1,9 @@
-//! The rarer jobs of an operator: a death without a fence, quotas and floating IPs.
+//! The rarer jobs of an operator: a death without a fence, quotas, floating IPs and storage.
 
 use std::process::Command;
 
 use chaos::cluster::{Cluster, ClusterOptions, PASSWORD};
-use lab::{Namespaces, Need};
+use lab::Need;
 use rustix::process::Signal;
 
 use super::{DESK, browser::Browser, configuration::fill, log_on, pictures, token};
@@ -42,18 +42,9 @@ async fn a_node_whose_fence_fails_is_confirmed_dead() {
 #[tokio::test(flavor = "multi_thread")]
 async fn quotas_and_floating_ips_are_set_and_removed() {
     lab::require!(Need::Browser);
-    if lab::isolated(Namespaces::Network, "").is_none() {
+    if !crate::addresses::has_own_lan() {
         return;
     }
-    let network = "ip link add lan type veth peer name switch; ip link set lan up; \
-        ip link set switch up; ip address add 192.0.2.1/24 dev lan";
-    assert!(
-        Command::new("sh")
-            .args(["-ec", network])
-            .status()
-            .unwrap()
-            .success()
-    );
     let options = ClusterOptions {
         nodes: 1,
         users: vec![format!("ann:{PASSWORD}")],
@@ -92,4 +83,36 @@ async fn quotas_and_floating_ips_are_set_and_removed() {
     browser.click("", "Remove").await;
     browser.sees("No floating IP is configured").await;
     cluster.stop().await.unwrap();
+}
+
+/// Runs itself again among three machines with a managed CephFS.
+#[tokio::test(flavor = "multi_thread")]
+async fn managed_storage_is_shown_with_its_state_at_each_node() {
+    lab::require!(Need::Browser, Need::Ceph);
+    let Ok(script) = std::env::var("LAB_SH") else {
+        let own = std::env::current_exe().unwrap();
+        let again = format!("{own:?} --exact {}", std::thread::current().name().unwrap());
+        let mut lab = Command::new(env!("CARGO_BIN_EXE_chaos"));
+        let output = lab.args(["machines", "--exec", &again]).output().unwrap();
+        return assert!(output.status.success(), "{output:?}");
+    };
+    let in_lab = |words: &[&str]| {
+        let output = Command::new(&script).args(words).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let token = in_lab(&["at", "1", "holdfast admin token add wall --role viewer"]);
+    let token = token
+        .split_whitespace()
+        .find(|it| it.starts_with("hfadmin1-"));
+    let browser = Browser::start().await;
+    browser.appear(DESK, false).await;
+    log_on(&browser, "https://192.0.2.11:8450/", token.unwrap()).await;
+    browser.go_to("Configuration", "Shares").await;
+    let mounted = "document.querySelectorAll('#storage .state.good').length";
+    browser.until(&format!("{mounted} == 3")).await;
+    in_lab(&["power-off", "3"]);
+    browser.until(&format!("{mounted} == 2")).await;
+    browser.sees("unknown: ").await;
+    pictures(&browser, "storage").await;
 }

@@ -329,6 +329,7 @@ impl Objects {
                 .filter(|more| *more > 0)
                 .map(|more| format!("{more} more")),
         );
+        named.extend(named.is_empty().then(|| "none matched".to_owned()));
         Self(named)
     }
 }

@@ -34,6 +34,8 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// What is asked again and again is asked after a pause of so many times as long as it kept a
 /// processor busy.
 pub(crate) const PAUSES: u32 = 200;
+/// The longest such pause. An overloaded node is slow to answer, and its pages matter most.
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Runs a future; also how long it kept a processor busy. Waiting for others does not count.
 pub(crate) async fn timed<F: Future>(future: F) -> (F::Output, Duration) {
@@ -224,7 +226,7 @@ impl Api {
                 let asked = async move { (timed(own.call(GetActivity)).await, own.provenance()) };
                 let asked = tokio::spawn(asked).await;
                 let ((activity, busy), provenance) = asked.map_err(|error| nonsense(&error))?;
-                let (activity, until) = (activity?, Instant::now() + busy * PAUSES);
+                let (activity, until) = (activity?, Instant::now() + PAUSE_MAX.min(busy * PAUSES));
                 *last = Some((activity.clone(), provenance.clone(), until));
                 (activity, provenance)
             }

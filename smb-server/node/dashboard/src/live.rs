@@ -1,8 +1,8 @@
 //! Open pages follow what happens: server-sent events with the sections that have changed.
 //!
 //! All pages that show the same get the same rendering. The pause before the next one is
-//! [`PAUSES`] times as long as it kept a processor busy, for each page that is followed: however
-//! much there is to show, and to however many, it costs half a hundredth of a core. A page that has
+//! [`PAUSES`] times as long as it kept a processor busy, for each page that is followed, up to
+//! [`PAUSE_MAX`]. So all pages together usually cost half a hundredth of a core. A page that has
 //! just been loaded ends the pause, and gets no rendering that is older than itself.
 
 use std::{
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Dashboard, Fields,
-    api::{Api, PAUSES, timed},
+    api::{Api, PAUSE_MAX, PAUSES, timed},
     view::{Section, View, provenance},
 };
 
@@ -33,8 +33,6 @@ use crate::{
 const EVENTS: (HeaderName, &str) = (header::CONTENT_TYPE, "text/event-stream");
 /// Shortest pause between two renderings.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Longest pause between two renderings.
-const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// Different pages that are followed at one time; the others show the moment of their loading.
 const FEEDS_MAX: usize = 64;
 /// A page without news hears that the node is there, and its token is looked at again.

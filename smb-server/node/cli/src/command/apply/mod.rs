@@ -193,10 +193,9 @@ fn commit(
     planned.warnings.iter().for_each(|line| warn(line));
     for request in plan.addresses.iter().filter(|_| !args.dry_run) {
         client.call(PostAddresses(request)).map_err(|failure| {
-            let address = request.address;
             Failure::new(
                 failure.code,
-                format!("{address}: {failure}\nthe changes before it were made"),
+                format!("{failure}\nthe changes before it were made"),
             )
         })?;
     }
