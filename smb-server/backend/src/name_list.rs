@@ -14,6 +14,15 @@ pub(crate) struct UnsortedNames {
 }
 
 impl UnsortedNames {
+    /// Has room for so many names of a usual length.
+    pub(crate) fn with_capacity(names: usize) -> Self {
+        const USUAL_BYTES: usize = 32;
+        Self {
+            text: String::with_capacity(names * USUAL_BYTES),
+            ends: Vec::with_capacity(names),
+        }
+    }
+
     pub(crate) fn push(&mut self, name: &str) {
         self.text.push_str(name);
         let end = u32::try_from(self.text.len()).expect("directories have a limit");

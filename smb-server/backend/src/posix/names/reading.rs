@@ -32,7 +32,7 @@ impl Reading {
             is_settled: Stamp::of(&before).is_settled(),
             before,
             began,
-            listed: UnsortedNames::default(),
+            listed: UnsortedNames::with_capacity(super::NAMES_MIN),
             special: UnsortedNames::default(),
             bytes_max: bytes_max.min(BYTES_MAX),
         }
