@@ -32,11 +32,10 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::Break => 16,
         Bug::AssumeDead => 33,
         Bug::LockReplay => 36,
-        Bug::Consent => 40,
+        Bug::Consent => 55,
         Bug::Cache => 126,
-        // Seeds with the features Leaving, Staying, SlowStorage and Persistent show it soonest.
-        Bug::ReplayWaits => 57,
-        Bug::Barrier => 1715,
+        Bug::Barrier => 1723,
+        Bug::ReplayWaits => 4588,
     }
 }
 

@@ -39,6 +39,7 @@ use self::driver::Driver;
 pub use self::plan::Scenario;
 pub use self::watch::PointCounts;
 pub use self::world::digest;
+use crate::workload::{Feature, Features};
 
 /// What the simulated nodes run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -147,6 +148,17 @@ impl Bug {
             Self::JournalRelease | Self::JournalSize | Self::AssumeDead => Program::Journal,
             _ => Program::Workload,
         }
+    }
+
+    /// The first seed, from this one on, whose workload has the features that the bug depends on.
+    fn next_seed(self, from: u64) -> u64 {
+        use Feature::{Leaving, Persistent, SlowStorage, Staying};
+        let needs: &[Feature] = match self {
+            Self::ReplayWaits => &[Leaving, Staying, SlowStorage, Persistent],
+            _ => &[],
+        };
+        let fits = |seed: &u64| needs.iter().all(|it| Features::of_seed(*seed).has(*it));
+        (from..=u64::MAX).find(fits).unwrap_or(from)
     }
 }
 

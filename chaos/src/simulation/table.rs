@@ -38,17 +38,21 @@ pub struct Series {
 }
 
 impl Series {
-    /// The run of this number.
+    /// The run of this number. The search for a planted bug skips the seeds that hardly show it.
     #[must_use]
     pub fn run(&self, number: u64) -> Run {
+        let seed = match self.bug {
+            Some(bug) => (0..number).fold(bug.next_seed(self.from), |it, _| bug.next_seed(it + 1)),
+            None => self.from + number,
+        };
         // A seed has the same number of nodes in every series, so a long one can be run in parts.
-        let turn = (self.from + number).wrapping_sub(1) % self.nodes.len().max(1) as u64;
+        let turn = seed.wrapping_sub(1) % self.nodes.len().max(1) as u64;
         let turn = usize::try_from(turn).unwrap_or(0);
         Run {
             program: self.simulated,
             bug: self.bug,
             nodes: self.nodes.get(turn).copied().unwrap_or(3),
-            seed: self.from + number,
+            seed,
             keep_trace: false,
             scenario: None,
         }
