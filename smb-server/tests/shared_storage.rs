@@ -36,6 +36,13 @@ fn rig() -> (Rig, FaultyBackend) {
 }
 
 async fn create(client: &mut Client, context: CreateContextRequest) -> FileId {
+    try_create(client, context).await.unwrap()
+}
+
+async fn try_create(
+    client: &mut Client,
+    context: CreateContextRequest,
+) -> Result<FileId, NtStatus> {
     let request = CreateRequest {
         desired_access: AccessMask::READ_DATA | AccessMask::WRITE_DATA,
         share_access: ShareAccess::ALL,
@@ -47,8 +54,10 @@ async fn create(client: &mut Client, context: CreateContextRequest) -> FileId {
     let (header, answer) = client
         .request(Command::Create, |out| request.encode(out))
         .await;
-    assert_eq!(header.status(), NtStatus::SUCCESS);
-    CreateResponse::decode(&answer).unwrap().file_id
+    match header.status() {
+        NtStatus::SUCCESS => Ok(CreateResponse::decode(&answer).unwrap().file_id),
+        status => Err(status),
+    }
 }
 
 async fn open(rig: &Rig, timeout_ms: u32) -> (Client, FileId) {
@@ -128,6 +137,28 @@ async fn a_client_whose_descriptor_has_died_reclaims_its_handle_and_sees_no_erro
     let mut client = rig.connect_as(CLIENT, "data").await;
     let file_id = create(&mut client, reconnect(file_id)).await;
     assert_eq!(write(&mut client, file_id).await, Some(NtStatus::SUCCESS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reclaim_that_meets_an_error_of_the_storage_can_be_repeated() {
+    for op in [Op::Open, Op::Metadata] {
+        for fault in [stale(op), Fault::io(op)] {
+            let (rig, disk) = rig();
+            let (mut client, file_id) = open(&rig, 0).await;
+            client.hang_up();
+            client.served.await.unwrap();
+            let mut client = rig.connect_as(CLIENT, "data").await;
+            disk.inject(fault.times(2));
+            for _ in 0..2 {
+                let refused = try_create(&mut client, reconnect(file_id)).await;
+                assert_eq!(refused, Err(NtStatus::FILE_NOT_AVAILABLE), "{op:?}");
+            }
+            let reclaimed = create(&mut client, reconnect(file_id)).await;
+            assert_eq!(write(&mut client, reclaimed).await, Some(NtStatus::SUCCESS));
+            let in_use = try_create(&mut client, reconnect(file_id)).await;
+            assert_eq!(in_use, Err(NtStatus::OBJECT_NAME_NOT_FOUND));
+        }
+    }
 }
 
 #[tokio::test]

@@ -127,7 +127,7 @@ pub struct Session {
     pub(crate) is_of_operator: bool,
     /// Each CREATE that may have a reservation in the records holds a clone.
     pub(crate) reserving: Arc<()>,
-    /// Opens that the records gave to this session by a reclaim that then timed out.
+    /// Opens that the records gave to this session by a reclaim that has not succeeded yet.
     pub(crate) unanswered_reclaims: Mutex<BTreeSet<OpenId>>,
     /// The handles that a request is reclaiming. A token fires when that request is done.
     pub(crate) reclaim_turns: Mutex<BTreeMap<OpenId, CancellationToken>>,

@@ -85,7 +85,7 @@ fn reclaimed_before(
     let (Some(awaits), Some(grant)) = (awaits, grant) else {
         return Ok(None);
     };
-    let metadata = crate::fs::metadata::of(&open)?;
+    let metadata = crate::fs::metadata::of(&open).map_err(try_again)?;
     awaits.store(false, Ordering::Release);
     caller.opened(open.file_id);
     Ok(Some(Opened {
@@ -190,6 +190,8 @@ async fn attempt(
         tracing::trace!(?command, "reconnect");
         match propose(caller, command, OpenId(reconnect.persistent)).await? {
             Outcome::Reclaimed(grant) => {
+                let (session, id) = (Arc::clone(caller.session()?), grant.open);
+                session.unanswered_reclaims.lock().insert(id);
                 // A rename that was in progress at the former node has ended only now.
                 let below = match prepared.filter(|_| grant.pending_path.is_none()) {
                     Some(below)
@@ -199,7 +201,9 @@ async fn attempt(
                     }
                     _ => reopen(caller, grant.open)?,
                 };
-                return answer(caller, grant, below).await;
+                let opened = answer(caller, grant, below).await?;
+                session.unanswered_reclaims.lock().remove(&id);
+                return Ok(opened);
             }
             Outcome::OwnerAlive {
                 open,
@@ -239,8 +243,9 @@ async fn attempt(
     }
 }
 
-/// A reclaim can time out after it was applied, while it waits for a write at the former node. The
-/// records refuse its repetition, after the same wait, because the session has the open already.
+/// A reclaim can fail after it was applied: in the file system, or by a timeout while it waits for a
+/// write at the former node. The records refuse its repetition, after the same wait, because the
+/// session has the open already.
 async fn propose(caller: &dyn Caller, command: Command, open: OpenId) -> Result<Outcome, Refusal> {
     let (server, session) = (caller.server(), caller.session()?);
     let own_grant = |state: &State| {
@@ -416,9 +421,21 @@ fn with_locks(
 ) -> Result<BackendHandle, Refusal> {
     if below.stream.is_none() {
         let of = (&*caller.tree()?.share, open);
-        below.has_lost_lock = !local_programs::restore_locks(caller.server(), of, &*below.file)?;
+        let restored = local_programs::restore_locks(caller.server(), of, &*below.file);
+        below.has_lost_lock = !restored.map_err(try_again)?;
     }
     Ok(below)
+}
+
+/// Replaces an error of the file system, which a client would take for the end of its handle.
+fn try_again(refusal: impl Into<Refusal>) -> Refusal {
+    let refusal = refusal.into();
+    if let NtStatus::FILE_NOT_AVAILABLE | NtStatus::CONNECTION_DISCONNECTED = refusal.status {
+        return refusal;
+    }
+    tracing::warn!(status = %refusal.status, "a handle is not reclaimed yet, its client tries \
+        again: check the share's file system");
+    backend_handle::NOT_VISIBLE
 }
 
 async fn answer(
@@ -428,7 +445,7 @@ async fn answer(
 ) -> Result<Opened, Refusal> {
     crate::fs::journal::wait::for_handle(caller, grant.file, &below.file).await?;
     interrupted_rename::settle(caller, &mut grant, &below).await?;
-    let mut metadata = blocking(|| below.file.metadata())?;
+    let mut metadata = blocking(|| below.file.metadata()).map_err(try_again)?;
     let is_real = !below.file.is_journaled();
     if below.has_lost_lock
         || (is_real
