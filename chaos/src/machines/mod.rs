@@ -363,6 +363,7 @@ pub async fn machines(
         } else {
             println!("{report}");
         }
+        keep_logs(&lab, args).await?;
         if !report.failures.is_empty() {
             eprintln!("{}", lab.log_ends().await);
         }
@@ -386,10 +387,7 @@ pub async fn machines(
         row.failures
             .extend(done.as_ref().err().map(|error| format!("{error:#}")));
         tell(&row);
-        if let Some(directory) = &args.logs {
-            lab.run(&["keep-logs", &directory.to_string_lossy()])
-                .await?;
-        }
+        keep_logs(&lab, args).await?;
         if !row.failures.is_empty() {
             is_good = false;
             eprintln!("{}", lab.log_ends().await);
@@ -397,4 +395,11 @@ pub async fn machines(
         done?;
     }
     Ok(is_good)
+}
+
+async fn keep_logs(lab: &Lab, args: &MachinesArgs) -> anyhow::Result<()> {
+    if let Some(directory) = &args.logs {
+        (lab.run(&["keep-logs", &directory.to_string_lossy()])).await?;
+    }
+    Ok(())
 }
