@@ -25,14 +25,66 @@ pub(super) fn is_program(file: &OwnedFd, wanted: libc::flock, own_link: Option<&
         .any(|pid| own_link.is_none_or(|link| is_local_user(pid, link)))
 }
 
-/// The id may be that of a process on another machine, or of another node on this one.
+/// The id may be that of a process on another machine, or of another node on this one. Here the
+/// same number may be that of a thread of this node, which has the file open too.
 fn is_local_user(pid: u32, own_link: &str) -> bool {
-    let is_node = fs::read(format!("/proc/{pid}/comm")).ok() == fs::read("/proc/self/comm").ok();
-    let (Ok(path), Ok(files)) = (
+    let (Some(name), Ok(own_name), Ok(path), Ok(files)) = (
+        process_name(pid),
+        fs::read("/proc/self/comm"),
         fs::read_link(own_link),
         fs::read_dir(format!("/proc/{pid}/fd")),
     ) else {
         return false;
     };
-    !is_node && (files.flatten()).any(|file| fs::read_link(file.path()).is_ok_and(|it| it == path))
+    name != own_name
+        && (files.flatten()).any(|file| fs::read_link(file.path()).is_ok_and(|it| it == path))
+}
+
+/// The name of the process that a thread belongs to. Threads have names of their own.
+fn process_name(thread: u32) -> Option<Vec<u8>> {
+    let status = fs::read(format!("/proc/{thread}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let process = status.lines().find_map(|it| it.strip_prefix("Tgid:"))?;
+    fs::read(format!("/proc/{}/comm", process.trim())).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+    use std::os::fd::AsRawFd as _;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    fn link_of(file: &fs::File) -> String {
+        format!("/proc/self/fd/{}", file.as_raw_fd())
+    }
+
+    #[test]
+    fn a_thread_of_this_node_is_no_local_program() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let link = link_of(file.as_file());
+        let thread = std::thread::Builder::new().name("another-name".to_owned());
+        let ask = move || {
+            let id = rustix::thread::gettid().as_raw_nonzero().get();
+            is_local_user(id.try_into().unwrap(), &link)
+        };
+        assert!(!thread.spawn(ask).unwrap().join().unwrap());
+    }
+
+    #[test]
+    fn a_program_counts_only_if_it_has_the_file_open() {
+        let [used, unused] = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
+        let mut cat = (Command::new("cat").stdin(Stdio::piped()))
+            .stdout(Stdio::piped())
+            .stderr(used.reopen().unwrap())
+            .spawn()
+            .unwrap();
+        // Its first answer shows that it runs under its own name.
+        cat.stdin.as_mut().unwrap().write_all(b"x").unwrap();
+        std::io::Read::read_exact(cat.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        let counts = [&used, &unused].map(|it| is_local_user(cat.id(), &link_of(it.as_file())));
+        cat.wait().unwrap();
+        assert_eq!(counts, [true, false]);
+    }
 }
