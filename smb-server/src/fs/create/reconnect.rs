@@ -189,22 +189,7 @@ async fn attempt(
         let command = Command::ReclaimOpen(Box::new(request(caller, params, reconnect)?));
         tracing::trace!(?command, "reconnect");
         match propose(caller, command, OpenId(reconnect.persistent)).await? {
-            Outcome::Reclaimed(grant) => {
-                let (session, id) = (Arc::clone(caller.session()?), grant.open);
-                session.unanswered_reclaims.lock().insert(id);
-                // A rename that was in progress at the former node has ended only now.
-                let below = match prepared.filter(|_| grant.pending_path.is_none()) {
-                    Some(below)
-                        if caller.tree()?.share.file_key(below.file.key()) == grant.file =>
-                    {
-                        below
-                    }
-                    _ => reopen(caller, grant.open)?,
-                };
-                let opened = answer(caller, grant, below).await?;
-                session.unanswered_reclaims.lock().remove(&id);
-                return Ok(opened);
-            }
+            Outcome::Reclaimed(grant) => return finish(caller, grant, prepared).await,
             Outcome::OwnerAlive {
                 open,
                 node,
@@ -241,6 +226,24 @@ async fn attempt(
             }
         }
     }
+}
+
+/// Answers a reclaim that the records have granted. If that fails, the client can repeat it.
+async fn finish(
+    caller: &mut dyn Caller,
+    grant: Grant,
+    prepared: Option<BackendHandle>,
+) -> Result<Opened, Refusal> {
+    let (session, id) = (Arc::clone(caller.session()?), grant.open);
+    session.unanswered_reclaims.lock().insert(id);
+    // A rename that was in progress at the former node has ended only now.
+    let below = match prepared.filter(|_| grant.pending_path.is_none()) {
+        Some(below) if caller.tree()?.share.file_key(below.file.key()) == grant.file => below,
+        _ => reopen(caller, id)?,
+    };
+    let opened = answer(caller, grant, below).await?;
+    session.unanswered_reclaims.lock().remove(&id);
+    Ok(opened)
 }
 
 /// A reclaim can fail after it was applied: in the file system, or by a timeout while it waits for a
