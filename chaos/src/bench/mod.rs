@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use serde_json::json;
 
-use crate::cluster::{CA_SHARE, Cluster, ClusterOptions, resident_kib};
+use crate::cluster::{Cluster, ClusterOptions, resident_kib};
 pub use opens::Target;
 pub use printer::Printer;
 
@@ -210,21 +210,19 @@ async fn open_rows(options: &BenchOptions, cluster: &Cluster) -> anyhow::Result<
             json!({"node": node.id, "idle_mib": mib}),
         );
     }
-    let leader = cluster.leader().await.context("no leader")?;
-    let target = |name: &str, index: usize| Target {
-        name: name.to_owned(),
-        address: cluster.nodes[index % cluster.nodes.len()].smb,
-        share: CA_SHARE.to_owned(),
-        identity: cluster.identity(),
-    };
-    let mut targets = vec![target("ours leader", leader)];
-    if cluster.nodes.len() > 1 {
-        targets.push(target("ours follower", leader + 1));
-    }
+    let mut targets = leader_and_follower("ours", cluster).await?;
     targets.push(Target {
-        share: audited_share(cluster, leader).await?,
-        ..target("ours audited", leader)
+        name: "ours audited".to_owned(),
+        share: audited_share(cluster).await?,
+        ..targets[0].clone()
     });
+    let mut other = None;
+    if options.against.is_some() {
+        let mut of_other = options.cluster.clone();
+        of_other.program.clone_from(&options.against);
+        let cluster = other.insert(Cluster::start_signing(&of_other).await?);
+        targets.extend(leader_and_follower("other", cluster).await?);
+    }
     match &options.peer {
         Some(peer) => targets.push(peer.clone()),
         None => printer.absent(
@@ -233,18 +231,34 @@ async fn open_rows(options: &BenchOptions, cluster: &Cluster) -> anyhow::Result<
             "none was named (--peer HOST:PORT --peer-share SHARE --peer-user NAME:PASSWORD)",
         ),
     }
-    opens::opens(printer, &options.scale, &targets).await
+    opens::opens(printer, &options.scale, &targets).await?;
+    match other {
+        Some(cluster) => cluster.stop().await,
+        None => Ok(()),
+    }
+}
+
+/// The continuously available share at the leader, and at a follower if there is one.
+async fn leader_and_follower(name: &str, cluster: &Cluster) -> anyhow::Result<Vec<Target>> {
+    let leader = cluster.leader().await.context("no leader")?;
+    let roles = ["leader", "follower"].into_iter().take(cluster.nodes.len());
+    let target = |(role, index)| Target {
+        name: format!("{name} {role}"),
+        ..opens::target(cluster, index)
+    };
+    Ok(roles.zip(leader..).map(target).collect())
 }
 
 /// Adds a continuously available share with `audit=all`, and returns its name.
-async fn audited_share(cluster: &Cluster, node: usize) -> anyhow::Result<String> {
+async fn audited_share(cluster: &Cluster) -> anyhow::Result<String> {
     use std::os::unix::fs::PermissionsExt as _;
     let root = cluster.directory().join("shares/audited");
     std::fs::create_dir(&root)?;
     std::fs::set_permissions(&root, std::fs::Permissions::from_mode(0o777))?;
     let share = format!("audited={},ca", root.display());
     let add = ["share", "add", &share, "--set", "audit=all"];
-    let (code, said) = cluster.command(node, &add).await?;
+    let leader = cluster.leader().await.context("no leader")?;
+    let (code, said) = cluster.command(leader, &add).await?;
     anyhow::ensure!(code == Some(0), "share add: {said}");
     Ok("audited".to_owned())
 }
