@@ -4,9 +4,7 @@ export HOLDFAST_TARGET_DIR="${HOLDFAST_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cach
 export CARGO_TARGET_DIR="$HOLDFAST_TARGET_DIR"
 # Cargo compares dates, not contents: what was built from another clone would count as built from this one.
 if [ -f "$CARGO_TARGET_DIR/clone" ] && [ "$(<"$CARGO_TARGET_DIR/clone")" != "$PWD" ]; then
-  awk -F'"' '/^name = /{print $2; nextfile}' $(find . -name Cargo.toml) | while read -r package; do
-    rm -rf "$CARGO_TARGET_DIR"/*/.fingerprint/"$package"-*
-  done
+  for profile in dev optimised release; do cargo clean --quiet --workspace --profile $profile; done
 fi
 # Renamed, so that a command that starts at the same time never reads an empty file.
 mkdir -p "$CARGO_TARGET_DIR" && echo "$PWD" >"$CARGO_TARGET_DIR/clone.$$" && mv -f "$CARGO_TARGET_DIR"/clone{.$$,}

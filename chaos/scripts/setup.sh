@@ -106,6 +106,6 @@ if ((${#need[@]})); then
   }
 fi
 command -v cargo >/dev/null || {
-  echo "setup: no Rust toolchain (cargo): install Rust 1.95 or newer with rustup, then run this again" >&2
+  echo "setup: no Rust toolchain (cargo): install Rust 1.100 or newer with rustup, then run this again" >&2
   exit 69
 }

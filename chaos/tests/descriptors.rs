@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use chaos::client::{OpenPlan, Session, Tree, Try};
-use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE};
+use chaos::cluster::{Cluster, ClusterOptions, PLAIN_SHARE, program_beside_us};
 use smb_types::NtStatus;
 
 /// More opens than descriptors.
@@ -14,14 +14,7 @@ const OPENS: usize = 1100;
 
 /// A program that starts the real one with few descriptors, which it has no right to raise.
 fn limited(dir: &Path) -> PathBuf {
-    let own = std::env::current_exe().unwrap();
-    let program = own
-        .ancestors()
-        .skip(1)
-        .take(2)
-        .map(|folder| folder.join("holdfast"))
-        .find(|path| path.is_file())
-        .unwrap();
+    let program = program_beside_us().unwrap();
     let drop_right = if rustix::process::geteuid().is_root() {
         "setpriv --bounding-set=-sys_resource"
     } else {

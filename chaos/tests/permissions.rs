@@ -470,13 +470,7 @@ fn as_an_ordinary_user() -> std::process::Output {
     // The programs may lie where only the superuser gets. The cluster's one is looked for beside
     // the test.
     let own = std::env::current_exe().unwrap();
-    let program = own
-        .ancestors()
-        .skip(1)
-        .take(2)
-        .map(|folder| folder.join("holdfast"))
-        .find(|path| path.is_file())
-        .unwrap();
+    let program = chaos::cluster::program_beside_us().unwrap();
     for (from, name) in [(&own, "test"), (&program, "holdfast")] {
         let to = folder.path().join(name);
         if std::fs::hard_link(from, &to).is_err() {

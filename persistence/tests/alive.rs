@@ -143,7 +143,7 @@ async fn a_node_whose_disk_or_machine_hangs_leaves_service() {
         assert!(!disable(&cluster, sound, stuck).await, "{point}");
         // A node with a stalled disk first applies from memory.
         let changes = async {
-            for count in 0_u32.. {
+            for count in 0..=u32::MAX {
                 cluster.run(sound, add_user(&format!("user{count}"))).await;
             }
         };

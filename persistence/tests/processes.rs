@@ -68,7 +68,7 @@ async fn child() {
 
 /// One I/O after the other, as long as the process lives.
 fn work(store: &Store, journal: &mut File) {
-    for n in 0u64.. {
+    for n in 0..=u64::MAX {
         std::thread::sleep(Duration::from_micros(300));
         let Some(incarnation) = store.incarnation() else {
             continue;

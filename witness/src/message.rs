@@ -177,15 +177,11 @@ fn read_resource_changes(count: u32, mut buffer: &[u8]) -> Option<Vec<ResourceCh
     for _ in 0..usize::try_from(count).ok()?.min(ENTRIES_MAX) {
         let length = usize::try_from(read_u32(buffer, 0)?).ok()?;
         let state = ResourceState::from_u32(read_u32(buffer, 4)?)?;
-        let name = buffer.get(8..length)?;
-        let units: Vec<u16> = name
-            .chunks_exact(2)
-            .map(|pair| u16::from_le_bytes([pair[0], pair[1]]))
-            .collect();
-        let units = units.split(|unit| *unit == 0).next().unwrap_or_default();
+        let (units, _) = buffer.get(8..length)?.as_chunks();
+        let name = units.split(|unit| *unit == [0, 0]).next();
         changes.push(ResourceChange {
             state,
-            name: String::from_utf16_lossy(units),
+            name: String::from_utf16le_lossy(name.unwrap_or_default().as_flattened()),
         });
         buffer = &buffer[length..];
     }
@@ -200,7 +196,7 @@ fn read_address_list(buffer: &[u8]) -> Option<Vec<Address>> {
         return None;
     }
     let mut list = Vec::with_capacity(count);
-    for entry in entries.chunks_exact(ADDRESS_BYTES).take(count) {
+    for entry in entries.as_chunks::<ADDRESS_BYTES>().0.iter().take(count) {
         // windows: undefined flag bits may be set; only the known ones are looked at.
         let flags = read_u32(entry, 0)?;
         let is_online = flags & ADDRESS_OFFLINE == 0;

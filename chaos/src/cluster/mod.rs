@@ -131,15 +131,14 @@ impl std::fmt::Debug for Cluster {
     }
 }
 
-/// Finds the program beside our own executable (tests live one folder deeper).
+/// Finds the program beside our own executable. For a test, that is beside Cargo's folder `build`.
 ///
 /// # Errors
 /// It was not built.
 pub fn program_beside_us() -> anyhow::Result<PathBuf> {
     let own = std::env::current_exe().context("our own path is unknown")?;
-    own.ancestors()
-        .skip(1)
-        .take(2)
+    let build = own.ancestors().find(|folder| folder.ends_with("build"));
+    [own.parent(), build.and_then(Path::parent)].into_iter().flatten()
         .map(|folder| folder.join("holdfast"))
         .find(|p| p.is_file())
         .with_context(|| format!("no holdfast beside {}: build it (cargo build -p holdfast), or name it with --holdfast", own.display()))

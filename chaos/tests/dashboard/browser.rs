@@ -250,9 +250,7 @@ impl Browser {
 
 /// Beside what cargo has built: what CI keeps.
 pub(super) fn pictures() -> PathBuf {
-    let own = std::env::current_exe().unwrap();
-    let target = own.ancestors().nth(3).unwrap_or(Path::new("."));
-    target.join("screenshots")
+    Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("screenshots")
 }
 
 fn from_base64(text: &str) -> Vec<u8> {

@@ -43,7 +43,7 @@ impl<'a> Threads<'a> {
     fn take(running: &'a AtomicUsize, wanted: usize) -> Self {
         let wanted = if allows_further_threads() { wanted } else { 0 };
         let mut taken = 0;
-        let _ = running.fetch_update(Ordering::AcqRel, Ordering::Acquire, |now| {
+        let _ = running.try_update(Ordering::AcqRel, Ordering::Acquire, |now| {
             taken = wanted.min(FURTHER_THREADS_MAX.saturating_sub(now));
             Some(now + taken)
         });

@@ -178,7 +178,7 @@ fn run_of<'a>(mut bytes: impl Iterator<Item = &'a u8>) -> usize {
 /// Tells whether an eighth of the data seems to be runs of one byte, as between the rows and the
 /// slot array of a database page.
 fn has_unused_space(data: &[u8]) -> bool {
-    let probes = data.chunks_exact(PROBE_DISTANCE);
+    let probes = data.as_chunks::<PROBE_DISTANCE>().0.iter();
     let all = probes.len();
     8 * probes
         .filter(|it| it[..PROBE_BYTES] == [it[0]; PROBE_BYTES])

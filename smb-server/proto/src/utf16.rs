@@ -7,15 +7,7 @@ pub fn decode(bytes: &[u8], what: &'static str) -> Result<String, DecodeError> {
     if !bytes.len().is_multiple_of(2) {
         return Err(DecodeError::Malformed { what });
     }
-    let units = bytes.chunks_exact(2).map(|c| {
-        u16::from_le_bytes([
-            c.first().copied().unwrap_or(0),
-            c.last().copied().unwrap_or(0),
-        ])
-    });
-    char::decode_utf16(units)
-        .collect::<Result<String, _>>()
-        .map_err(|_| DecodeError::Name { what })
+    String::from_utf16le(bytes).map_err(|_| DecodeError::Name { what })
 }
 
 /// Appends a name without terminator.

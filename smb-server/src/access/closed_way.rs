@@ -96,7 +96,7 @@ impl ClosedFolder {
         let admitted: Vec<Sid> = passing
             .map(|(sid, _)| meant(sid, descriptor).clone())
             .collect();
-        let admitted = Some(admitted).filter(|_| !entries.iter().any(may_refuse));
+        let admitted = (!entries.iter().any(may_refuse)).then_some(admitted);
         let is_open = (admitted.as_ref()).is_some_and(|all| all.contains(&Sid::everyone()));
         (!is_open).then(|| Self {
             descriptor: descriptor.clone(),

@@ -239,7 +239,6 @@ impl WriteHalf {
     }
 
     /// Asks about this connection as long as it is written to; does not keep the socket open.
-    #[must_use]
     pub fn unacknowledged(&self) -> Unacknowledged {
         let registered = Arc::downgrade(&self.0);
         // It fails on no socket that is connected.

@@ -48,7 +48,7 @@ impl Link {
     pub(super) async fn run(self, first_number: u64) {
         let source = Source::Node(self.node);
         let mut pause = RETRY_MIN;
-        for number in first_number.. {
+        for number in first_number..=u64::MAX {
             let id = (self.server.store.incarnation().0, number);
             if self.subscribe(id, true).await.is_some() {
                 pause = RETRY_MIN;

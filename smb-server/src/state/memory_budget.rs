@@ -261,7 +261,7 @@ impl Account {
         };
         let counter = &self.usage(level, pool).bytes;
         counter
-            .fetch_update(SeqCst, SeqCst, |own| fits(own).then_some(own + bytes))
+            .try_update(SeqCst, SeqCst, |own| fits(own).then_some(own + bytes))
             .is_ok()
     }
 }

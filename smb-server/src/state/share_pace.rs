@@ -62,7 +62,7 @@ impl SharePace {
 
     fn note(&self, slept: bool) {
         let shift = |seen: u32| Some(seen << 1 | u32::from(slept));
-        let _ = (self.slept).fetch_update(Ordering::Relaxed, Ordering::Relaxed, shift);
+        let _ = (self.slept).try_update(Ordering::Relaxed, Ordering::Relaxed, shift);
     }
 }
 

@@ -75,11 +75,7 @@ impl OpeningNames {
             .get(&subject.detail)
             .filter(|_| open.is_none())
             .cloned();
-        let text = |name: Bytes| {
-            String::from_utf16_lossy(&Vec::from_iter(
-                name.as_chunks().0.iter().copied().map(u16::from_le_bytes),
-            ))
-        };
+        let text = |name: Bytes| String::from_utf16le_lossy(&name);
         StalledCall {
             share,
             age,

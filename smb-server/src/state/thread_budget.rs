@@ -47,7 +47,7 @@ impl ThreadBudget {
         };
         let take = |now: usize| (now < limit).then_some(now + 1);
         self.under_way
-            .fetch_update(Ordering::AcqRel, Ordering::Relaxed, take)
+            .try_update(Ordering::AcqRel, Ordering::Relaxed, take)
             .ok()
             .map(|_| Thread(self))
     }

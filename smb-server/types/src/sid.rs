@@ -139,8 +139,10 @@ impl Sid {
             .iter()
             .fold(0u64, |a, &x| (a << 8) | u64::from(x));
         let sub_authorities = body
-            .chunks_exact(4)
-            .map(|c| u32::from_le_bytes([c[0], c[1], c[2], c[3]]))
+            .as_chunks()
+            .0
+            .iter()
+            .map(|bytes| u32::from_le_bytes(*bytes))
             .collect();
         Some((
             Self {

@@ -39,7 +39,7 @@ impl Reservation {
         let grown = self
             .budget
             .used
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, fits)
             .is_ok();
         if grown {
             self.bytes += bytes;

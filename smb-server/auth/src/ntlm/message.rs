@@ -221,13 +221,7 @@ impl<'a> Reader<'a> {
 
     fn name(&self, at: usize) -> Result<String, AuthError> {
         let raw = self.field(at)?;
-        let (pairs, odd) = raw.as_chunks::<2>();
-        if !odd.is_empty() {
-            return Err(self.bad);
-        }
-        char::decode_utf16(pairs.iter().map(|&p| u16::from_le_bytes(p)))
-            .collect::<Result<_, _>>()
-            .map_err(|_| self.bad)
+        String::from_utf16le(raw).map_err(|_| self.bad)
     }
 
     fn any_payload_before(&self, fields: &[usize], limit: usize) -> Result<bool, AuthError> {

@@ -32,7 +32,7 @@ impl Budget {
 impl Allowance {
     pub(super) fn take(&mut self, bytes: u64) -> bool {
         let add = |all: u64| all.checked_add(bytes).filter(|sum| *sum <= self.limit);
-        let fits = self.budget.0.fetch_update(Relaxed, Relaxed, add).is_ok();
+        let fits = self.budget.0.try_update(Relaxed, Relaxed, add).is_ok();
         self.taken += if fits { bytes } else { 0 };
         fits
     }

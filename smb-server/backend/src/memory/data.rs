@@ -20,7 +20,7 @@ impl Budget {
     fn take(&self, pages: u64) -> bool {
         let add = |used: u64| used.checked_add(pages).filter(|n| *n <= self.pages_max);
         self.pages_used
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .is_ok()
     }
 

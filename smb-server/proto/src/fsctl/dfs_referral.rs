@@ -21,14 +21,11 @@ impl DfsReferralRequest {
         let mut r = Reader::new(buf);
         let max_referral_level = r.u16()?;
         let name = r.rest();
-        let end = name
-            .chunks_exact(2)
-            .take_while(|c| *c != [0, 0])
-            .count()
-            .saturating_mul(2);
+        let (units, _) = name.as_chunks();
+        let name = units.split(|unit| *unit == [0, 0]).next();
         Ok(Self {
             max_referral_level,
-            file_name: utf16::decode(name.get(..end).unwrap_or_default(), "DFS path")?,
+            file_name: utf16::decode(name.unwrap_or_default().as_flattened(), "DFS path")?,
             site_name: None,
         })
     }

@@ -37,6 +37,7 @@ impl AllocatedRange {
 
     /// Decodes the output.
     pub fn decode_list(buf: &[u8]) -> Result<Vec<Self>, DecodeError> {
-        buf.chunks_exact(Self::SIZE).map(Self::decode).collect()
+        let (ranges, _) = buf.as_chunks::<{ Self::SIZE }>();
+        ranges.iter().map(|range| Self::decode(range)).collect()
     }
 }

@@ -362,11 +362,11 @@ impl Holder {
     ) -> Result<R, Stop> {
         let store = &self.server.store;
         let access = loop {
-            if let Some(access) =
-                Some(store.begin_io(self.file, self.io_id())).filter(|_| store.lease_valid())
-            {
+            let access = store.begin_io(self.file, self.io_id());
+            if store.lease_valid() {
                 break access;
             }
+            drop(access);
             sleep(POLL_PAUSE).await;
         };
         self.record().ok_or(Stop::Released)?;

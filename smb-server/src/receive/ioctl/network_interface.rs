@@ -43,7 +43,7 @@ pub(super) fn query(ctx: &RequestContext, request: &IoctlRequest) -> Result<Outp
     // The address the client came to works, whatever the configuration says. A public one may be
     // another node's before the client has connected again.
     let is_public = store.with_state(|state| state.public_address(came_to).is_some());
-    let mut addresses: Vec<IpAddr> = Some(came_to).filter(|_| !is_public).into_iter().collect();
+    let mut addresses = Vec::from_iter((!is_public).then_some(came_to));
     for address in listed {
         let address = address.to_canonical();
         if is_reachable(address)

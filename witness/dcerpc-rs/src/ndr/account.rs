@@ -177,9 +177,8 @@ impl RpcSid {
 
     fn numbers(&self) -> impl DoubleEndedIterator<Item = u32> {
         let numbers = self.0.get(SID_HEADER_BYTES..).unwrap_or_default();
-        numbers
-            .chunks_exact(4)
-            .map(|bytes| u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
+        let (numbers, _) = numbers.as_chunks();
+        numbers.iter().map(|bytes| u32::from_le_bytes(*bytes))
     }
 
     /// Its last number: which account of its domain it is.

@@ -189,12 +189,9 @@ impl<'a> NdrReader<'a> {
 
 /// UTF-16 text up to its first NUL.
 pub(super) fn text_of(bytes: &[u8]) -> String {
-    let units: Vec<u16> = bytes
-        .chunks_exact(2)
-        .map(|pair| u16::from_le_bytes([pair[0], pair[1]]))
-        .collect();
-    let units = units.split(|unit| *unit == 0).next().unwrap_or_default();
-    String::from_utf16_lossy(units)
+    let (units, _) = bytes.as_chunks();
+    let text = units.split(|unit| *unit == [0, 0]).next();
+    String::from_utf16le_lossy(text.unwrap_or_default().as_flattened())
 }
 
 #[cfg(test)]

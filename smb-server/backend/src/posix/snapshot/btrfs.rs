@@ -58,7 +58,8 @@ pub(super) fn nested(root: &OwnedFd) -> Result<Vec<String>, Errno> {
         if listed != Err(Errno::OVERFLOW) {
             listed?;
         }
-        for pair in list[8..].chunks_exact(16).take(list[4088].into()) {
+        let (pairs, _) = list[8..].as_chunks::<16>();
+        for pair in pairs.iter().take(list[4088].into()) {
             // btrfs_ioctl_ino_lookup_user_args: directory, id, name of 256 bytes, path.
             let mut place: Arguments = [0; 4096];
             place[..8].copy_from_slice(&pair[8..]);

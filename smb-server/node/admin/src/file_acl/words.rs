@@ -235,7 +235,7 @@ impl<'a> Words<'a> {
 
     fn remedy(&self, rule: &Rule, path: &RelPath, (who, needed): (&str, &str)) -> Option<String> {
         let grant = |path: &RelPath, source: &Source, rights| {
-            let path = Some(self.path(path)).filter(|_| path.snapshot().is_none())?;
+            let path = path.snapshot().is_none().then(|| self.path(path))?;
             match source {
                 // An entry that denies a group is not lifted by a grant to one of its members.
                 Source::Entry(..) => None,
