@@ -9,18 +9,19 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr,
-    ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs,
-    ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
+    INodeNo, InitFlags, KernelConfig, LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags,
+    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen,
+    ReplyStatfs, ReplyWrite, ReplyXattr, Request, SecurityContext, SetAttr, TimeOrNow, WriteFlags,
+    XattrFlags,
 };
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, OFlags, XattrFlags};
+use rustix::fs::OFlags;
 
 use super::cache::{Change, MountId};
 use super::faults::{Call, Disk};
 use super::locks::Lock;
-use super::volume::{Volume, permissions};
+use super::volume::Volume;
 
 const UNCACHED: &Duration = &Duration::ZERO;
 /// More than all writers have in flight, so that held requests keep no others in the kernel.
@@ -92,18 +93,8 @@ impl Filesystem for Mount {
         &self,
         request: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
         _: bool,
         reply: ReplyAttr,
     ) {
@@ -113,12 +104,13 @@ impl Filesystem for Mount {
         };
         let mut disk = self.disk.lock();
         let attr = &mut disk.volume[ino].attr;
-        attr.perm = mode.map_or(attr.perm, permissions);
-        (attr.uid, attr.gid) = (uid.unwrap_or(attr.uid), gid.unwrap_or(attr.gid));
-        attr.atime = atime.map_or(attr.atime, time);
-        attr.mtime = mtime.map_or(attr.mtime, time);
+        attr.perm = changes.mode.map_or(attr.perm, |mode| mode.bits());
+        attr.uid = changes.uid.unwrap_or(attr.uid);
+        attr.gid = changes.gid.unwrap_or(attr.gid);
+        attr.atime = changes.atime.map_or(attr.atime, time);
+        attr.mtime = changes.mtime.map_or(attr.mtime, time);
         attr.ctime = SystemTime::now();
-        let Some(size) = size else {
+        let Some(size) = changes.size else {
             return reply.attr(UNCACHED, &disk.volume[ino].stat());
         };
         let change = Change::Resize(size as usize);
@@ -133,13 +125,14 @@ impl Filesystem for Mount {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        mode: Mode,
+        _: Mode,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         self.entry(reply, |volume| {
-            volume.create((parent, name), FileType::Directory, mode)
+            volume.create((parent, name), FileType::Directory, mode.bits())
         });
     }
 
@@ -148,18 +141,19 @@ impl Filesystem for Mount {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
-        flags: i32,
+        mode: Mode,
+        _: Mode,
+        flags: OpenFlags,
         _: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let (mut disk, name) = (self.disk.lock(), (parent, name));
         let created = match disk.volume.find(name) {
             // Another mount has created it since the kernel's lookup.
             Ok(ino) if !has_flag(flags, OFlags::EXCL) => Ok(ino),
-            _ => disk.volume.create(name, FileType::RegularFile, mode),
+            _ => disk.volume.create(name, FileType::RegularFile, mode.bits()),
         };
         match created {
             Ok(ino) => {
@@ -232,7 +226,7 @@ impl Filesystem for Mount {
         reply: ReplyData,
     ) {
         // A node submits direct I/O only after it has seen a direct read pending.
-        if self.honours_dsync && has_flag(flags.0, OFlags::DIRECT) {
+        if self.honours_dsync && has_flag(flags, OFlags::DIRECT) {
             std::thread::sleep(Duration::from_millis(2));
         }
         let content = &self.disk.lock().volume[ino].file.visible;
@@ -257,7 +251,7 @@ impl Filesystem for Mount {
             Err(errno) => reply.error(errno),
         });
         // O_SYNC includes the bit of O_DSYNC.
-        call.is_stable = self.honours_dsync && has_flag(flags.0, OFlags::SYNC);
+        call.is_stable = self.honours_dsync && has_flag(flags, OFlags::SYNC);
         self.disk.lock().change(call);
     }
 
@@ -268,14 +262,14 @@ impl Filesystem for Mount {
         _: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
-        let mode = FallocateFlags::from_bits_retain(mode.cast_unsigned());
         let range = offset as usize..(offset + length) as usize;
-        let grows = !mode.contains(FallocateFlags::KEEP_SIZE)
+        let grows = !mode.contains(FallocateFlags::FALLOC_FL_KEEP_SIZE)
             && range.end > self.disk.lock().volume[ino].file.visible.size;
-        if grows || !mode.intersects(FallocateFlags::PUNCH_HOLE | FallocateFlags::ZERO_RANGE) {
+        let zeroing = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_ZERO_RANGE;
+        if grows || !mode.intersects(zeroing) {
             return reply.error(Errno::EOPNOTSUPP);
         }
         self.change(request, ino, Change::Zero(range), reply);
@@ -289,7 +283,7 @@ impl Filesystem for Mount {
         _: LockOwner,
         start: u64,
         end: u64,
-        kind: i32,
+        kind: LockType,
         _: u32,
         _: bool,
         reply: ReplyEmpty,
@@ -354,15 +348,15 @@ impl Filesystem for Mount {
         ino: INodeNo,
         name: &OsStr,
         value: &[u8],
-        flags: i32,
+        flags: XattrFlags,
         _: u32,
+        _: bool,
         reply: ReplyEmpty,
     ) {
-        let flags = XattrFlags::from_bits_retain(flags.cast_unsigned());
         let change = Change::Attribute(name.to_owned(), Some(value.to_vec()));
         match self.attribute(ino, name) {
-            Some(_) if flags.contains(XattrFlags::CREATE) => reply.error(Errno::EEXIST),
-            None if flags.contains(XattrFlags::REPLACE) => reply.error(Errno::ENODATA),
+            Some(_) if flags.contains(XattrFlags::XATTR_CREATE) => reply.error(Errno::EEXIST),
+            None if flags.contains(XattrFlags::XATTR_REPLACE) => reply.error(Errno::ENODATA),
             _ => self.change(request, ino, change, reply),
         }
     }
@@ -396,8 +390,8 @@ impl Filesystem for Mount {
     }
 }
 
-fn has_flag(flags: i32, any_of: OFlags) -> bool {
-    OFlags::from_bits_retain(flags.cast_unsigned()).intersects(any_of)
+fn has_flag(flags: OpenFlags, any_of: OFlags) -> bool {
+    OFlags::from_bits_retain(flags.0.cast_unsigned()).intersects(any_of)
 }
 
 fn done(reply: ReplyEmpty, result: Result<(), Errno>) {

@@ -2,20 +2,16 @@
 
 use std::ops::RangeInclusive;
 
-use fuser::{Errno, FileHandle, INodeNo};
+use fuser::{Errno, FileHandle, INodeNo, LockType};
 
 use super::cache::MountId;
-
-/// F_WRLCK and F_UNLCK of fcntl(2).
-const EXCLUSIVE: i32 = 1;
-const UNLOCK: i32 = 2;
 
 pub(super) struct Lock {
     pub(super) mount: MountId,
     pub(super) handle: FileHandle,
     pub(super) ino: INodeNo,
     pub(super) bytes: RangeInclusive<u64>,
-    pub(super) kind: i32,
+    pub(super) kind: LockType,
 }
 
 #[derive(Default)]
@@ -29,13 +25,15 @@ impl Locks {
                 && new.bytes.start() <= old.bytes.end()
         };
         let excludes = |old: &Lock| {
-            overlaps(old) && old.handle != new.handle && [old.kind, new.kind].contains(&EXCLUSIVE)
+            overlaps(old)
+                && old.handle != new.handle
+                && [old.kind, new.kind].contains(&LockType::Write)
         };
-        if new.kind != UNLOCK && self.0.iter().any(excludes) {
+        if new.kind != LockType::Unlock && self.0.iter().any(excludes) {
             return Err(Errno::EAGAIN);
         }
         self.free(|old| overlaps(old) && old.handle == new.handle);
-        self.0.extend((new.kind != UNLOCK).then_some(new));
+        self.0.extend((new.kind != LockType::Unlock).then_some(new));
         Ok(())
     }
 

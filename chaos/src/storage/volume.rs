@@ -85,7 +85,7 @@ impl Volume {
         &mut self,
         name: Name<'_>,
         kind: FileType,
-        mode: u32,
+        mode: u16,
     ) -> Result<INodeNo, Errno> {
         let ino = self.allocate(kind, mode);
         self.link(ino, name)?;
@@ -142,7 +142,7 @@ impl Volume {
         for (name, original) in self[from].entries.clone() {
             let FileAttr { kind, perm, .. } = self[original].attr;
             if kind == FileType::RegularFile {
-                let copy = self.create((to, &name), kind, perm.into())?;
+                let copy = self.create((to, &name), kind, perm)?;
                 self[copy].file = self[original].file.clone();
                 self[copy].file.sync_all();
             }
@@ -150,7 +150,7 @@ impl Volume {
         Ok(())
     }
 
-    fn allocate(&mut self, kind: FileType, mode: u32) -> INodeNo {
+    fn allocate(&mut self, kind: FileType, mode: u16) -> INodeNo {
         let (ino, now) = (INodeNo(self.inodes.len() as u64 + 1), SystemTime::now());
         let attr = FileAttr {
             ino,
@@ -161,7 +161,7 @@ impl Volume {
             ctime: now,
             crtime: now,
             kind,
-            perm: permissions(mode),
+            perm: mode,
             nlink: 0,
             uid: 0,
             gid: 0,
@@ -178,10 +178,6 @@ impl Volume {
         });
         ino
     }
-}
-
-pub(super) const fn permissions(mode: u32) -> u16 {
-    (mode & 0o7777) as u16
 }
 
 impl Index<INodeNo> for Volume {

@@ -11,7 +11,6 @@
 use std::{
     collections::BTreeMap,
     fmt::Debug,
-    io::Cursor,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -197,7 +196,7 @@ fn slice(domain: &Sid, number: u32) -> u32 {
         0 => domain.to_string(),
         _ => format!("{domain}-{}", number * SLICE),
     };
-    let hash = murmur3::murmur3_32(&mut Cursor::new(name), SEED).expect("memory can be read");
+    let hash = murmur3::murmur3_32_of_slice(name.as_bytes(), SEED);
     FIRST + hash % SLICES * SLICE
 }
 

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard};
 
 use super::name_cache::Identity;
 
@@ -17,7 +17,7 @@ const UNDER_WAY_MAX: Duration = Duration::from_millis(50);
 const STRIPES: usize = 64;
 
 static KEPT: Mutex<VecDeque<(Instant, Identity, NameChange)>> = Mutex::new(VecDeque::new());
-static UNDER_WAY: [RwLock<()>; STRIPES] = [const { RwLock::new(()) }; STRIPES];
+static UNDER_WAY: [RecursiveRwLock<()>; STRIPES] = [const { RecursiveRwLock::new(()) }; STRIPES];
 
 /// One name added to a directory or removed from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,13 +37,13 @@ pub trait NamePeers: std::fmt::Debug + Send + Sync {
     fn changes(&self, inode: u64, within: Duration) -> Option<Vec<NameChange>>;
 }
 
-fn stripe(inode: u64) -> &'static RwLock<()> {
+fn stripe(inode: u64) -> &'static RecursiveRwLock<()> {
     &UNDER_WAY[usize::try_from(inode % STRIPES as u64).expect("less than STRIPES")]
 }
 
 /// Held from before a change until it is recorded.
-pub(super) fn begin(inode: u64) -> RwLockReadGuard<'static, ()> {
-    stripe(inode).read_recursive()
+pub(super) fn begin(inode: u64) -> RecursiveRwLockReadGuard<'static, ()> {
+    stripe(inode).read()
 }
 
 pub(super) fn record(directory: Identity, change: NameChange) {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
+use parking_lot::{Mutex, MutexGuard, RecursiveRwLockReadGuard};
 use rustix::fs::{self, AtFlags, Statx, StatxFlags};
 
 pub(super) use self::reading::Reading;
@@ -387,7 +387,7 @@ pub(super) struct DirectoryChange<'a> {
     /// Of one that this node or another may know.
     before: Option<Stamp>,
     /// Other nodes may ask for it.
-    told: Option<RwLockReadGuard<'static, ()>>,
+    told: Option<RecursiveRwLockReadGuard<'static, ()>>,
     _alone: MutexGuard<'a, ()>,
 }
 

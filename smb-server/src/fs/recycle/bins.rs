@@ -419,7 +419,7 @@ impl<'a> Bins<'a> {
         let bin = self.private_bin(&RelPath::root(), &Identity::system())?;
         let list = self.inner(&bin, OTHER_BINS, &[])?;
         let text = top.as_str().as_bytes();
-        let name = murmur3::murmur3_x64_128(&mut std::io::Cursor::new(text), 0).unwrap_or_default();
+        let name = murmur3::murmur3_x64_128_of_slice(text, 0);
         let how = OpenHow {
             disposition: CreateDisposition::OpenIf,
             ..OpenHow::create_new(FileKind::File)

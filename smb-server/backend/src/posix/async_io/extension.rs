@@ -8,24 +8,24 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::{RecursiveRwLock, RecursiveRwLockReadGuard};
 
 #[derive(Debug, Default)]
 pub(in crate::posix) struct Extension {
     /// Shared by each blocking change, and by each submission of a direct write.
-    changes: RwLock<()>,
+    changes: RecursiveRwLock<()>,
     /// No direct write that was submitted ends beyond this.
     furthest: AtomicU64,
 }
 
 impl Extension {
     /// Hold the result during a blocking change.
-    pub(in crate::posix) fn for_change(&self) -> RwLockReadGuard<'_, ()> {
-        self.changes.read_recursive()
+    pub(in crate::posix) fn for_change(&self) -> RecursiveRwLockReadGuard<'_, ()> {
+        self.changes.read()
     }
 
     /// Hold the result during the submission of a direct write.
-    pub(super) fn for_write(&self, end: u64) -> RwLockReadGuard<'_, ()> {
+    pub(super) fn for_write(&self, end: u64) -> RecursiveRwLockReadGuard<'_, ()> {
         let guard = self.for_change();
         self.furthest.fetch_max(end, SeqCst);
         guard

@@ -24,7 +24,7 @@ const USUAL_BYTES_MAX: u64 = (16 << 40) - CLUSTER_BYTES_MAX;
 pub(super) struct Writable<'a> {
     fd: Descriptor<'a>,
     _marked: Option<MarkedChange<'static>>,
-    _growing: parking_lot::RwLockReadGuard<'a, ()>,
+    _growing: parking_lot::RecursiveRwLockReadGuard<'a, ()>,
 }
 
 impl AsFd for Writable<'_> {
