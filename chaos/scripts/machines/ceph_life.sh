@@ -14,11 +14,24 @@ all_serve() { local n; for n in 1 2 3; do await "service at node $n" serves "$n"
 # A mount that has kept a deleted key would hang after these restarts.
 rotate_keys() {
   local user old=("$(storage_field user)" "$(storage_field fence_user)")
-  at 1 "holdfast storage rotate --wait 200 $ADMIN_KEY" >&2
+  at 1 "holdfast storage rotate $ADMIN_KEY" >&2
   for user in "${old[@]}"; do expect_text ENOENT ceph auth get "client.$user"; done
   restart_daemon mon.a ceph-mon -i a
   restart_daemon osd.1 ceph-osd -i 1
   all_serve
+}
+
+# A rotation waits until Ceph has closed the session of a mount that was killed.
+check_killed_mount() {
+  local point=$LAB/killed pid
+  ceph fs set cephfs session_timeout 30 && ceph fs set cephfs session_autoclose 30
+  mkdir "$point"
+  ceph-fuse -f -c "$C/ceph.conf" --keyring "$LAB/m1/lib/holdfast/ceph/shared.keyring" --id "$(storage_field user)" "$point" &
+  pid=$!
+  await "mount" mountpoint "$point"
+  kill -9 $pid
+  umount --lazy "$point"
+  rotate_keys
 }
 
 # Prints the milliseconds from the boot until all nodes serve.

@@ -37,7 +37,8 @@ each_run() {
   run --on ceph-fuse
   run --sid
   for check in hard_links replacements sizes remount late_recovery blocked_neighbours interrupted_restripe shadow_copy fence_key \
-    managed acls tenants other_storage moved_monitor removal read_only_mds tuning journal_readiness subvolume entry_removal snapshot_order; do
+    managed acls tenants killed_mount other_storage moved_monitor removal read_only_mds tuning journal_readiness \
+    subvolume entry_removal snapshot_order; do
     run --on ceph-fuse --exec "\$LAB_SH check $check"
   done
   for check in managed tenants blocked_neighbours; do run --sid --exec "\$LAB_SH check $check"; done

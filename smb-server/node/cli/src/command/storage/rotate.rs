@@ -1,7 +1,10 @@
 //! `holdfast storage rotate`: new Ceph users replace the old ones, which are deleted when no mount
 //! uses them.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use admin_api::{
     routes::{GetStatus, GetStorage, PostStorage},
@@ -9,6 +12,7 @@ use admin_api::{
 };
 use clap::Args;
 use holdfast_base::exit::{DATA, Failure, UNAVAILABLE};
+use indicatif::ProgressBar;
 use serde::Serialize;
 
 use super::{
@@ -23,6 +27,9 @@ use crate::{
     command::{args::LookArgs, say, say_json},
 };
 
+/// Pause between two requests for the sessions of a file system.
+const SESSIONS_PAUSE: Duration = Duration::from_secs(2);
+
 /// `storage rotate`.
 #[derive(Debug, Args)]
 pub struct RotateArgs {
@@ -32,7 +39,7 @@ pub struct RotateArgs {
     /// How Ceph is reached.
     #[command(flatten)]
     pub ceph: CephArgs,
-    /// How long to wait for the nodes. They go on afterwards
+    /// How long to wait for the nodes, which go on afterwards, and for Ceph to close old sessions
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     pub wait: u32,
 }
@@ -70,6 +77,7 @@ pub(super) fn run(args: &RotateArgs) -> Result<(), Failure> {
         client.call(PostStorage(&request))?;
     }
     let limit = Duration::from_secs(args.wait.into());
+    let deadline = Instant::now() + limit;
     let storages = wait_for_mounts(&client, None, limit, &progress)?;
     let users = before.iter().flat_map(|it| [&it.user, &it.fence_user]);
     let mut rotated = Rotated {
@@ -79,7 +87,7 @@ pub(super) fn run(args: &RotateArgs) -> Result<(), Failure> {
     };
     if ceph.is_administrator() {
         progress.set_message("deleting the old keys");
-        delete_unused(ceph, &names, &mut rotated)?;
+        delete_unused(ceph, &names, &mut rotated, deadline, &progress)?;
     }
     progress.finish_and_clear();
     ceph.tune()?;
@@ -93,21 +101,48 @@ fn is_replaced(storages: &[StorageView]) -> bool {
 
 /// A mount whose key is deleted hangs when it next connects. That can be the mount of a stopped
 /// node, or of another cluster that an earlier version gave the same users.
-fn delete_unused(ceph: &CephArgs, names: &Names, rotated: &mut Rotated) -> Result<(), Failure> {
+fn delete_unused(
+    ceph: &CephArgs,
+    names: &Names,
+    rotated: &mut Rotated,
+    deadline: Instant,
+    progress: &ProgressBar,
+) -> Result<(), Failure> {
     let existing = ceph.users()?;
     let is_old = |user: &String| rotated.left.contains(user) || names.is_earlier(user);
     rotated.left = existing.into_iter().filter(is_old).collect();
-    let file_systems: BTreeSet<&String> =
-        rotated.storages.iter().map(|it| &it.mount.cephfs).collect();
-    let mut is_unused = is_replaced(&rotated.storages);
-    for name in file_systems {
-        is_unused = is_unused && ceph.users_of_mounts(name)?.is_disjoint(&rotated.left);
-    }
+    let is_unused =
+        is_replaced(&rotated.storages) && wait_for_sessions(ceph, rotated, deadline, progress)?;
     while is_unused && let Some(user) = rotated.left.pop_first() {
         ceph.delete_user(&user)?;
         rotated.deleted.insert(user);
     }
     Ok(())
+}
+
+/// Tells whether the sessions of the old users have ended. Ceph keeps that of a killed mount for
+/// `session_autoclose`, five minutes by default. The mount of a stopped node may stay for ever.
+fn wait_for_sessions(
+    ceph: &CephArgs,
+    rotated: &Rotated,
+    deadline: Instant,
+    progress: &ProgressBar,
+) -> Result<bool, Failure> {
+    let mut states = rotated.storages.iter().flat_map(|it| it.nodes.values());
+    let is_worth_waiting = states.all(|state| matches!(state, MountState::Mounted));
+    let file_systems = BTreeSet::from_iter(rotated.storages.iter().map(|it| &it.mount.cephfs));
+    for name in file_systems {
+        while !ceph.users_of_mounts(name)?.is_disjoint(&rotated.left) {
+            if !is_worth_waiting || Instant::now() >= deadline {
+                return Ok(false);
+            }
+            progress.set_message(format!(
+                "waiting for Ceph to close the old sessions of {name}"
+            ));
+            std::thread::sleep(SESSIONS_PAUSE);
+        }
+    }
+    Ok(true)
 }
 
 fn report(args: &RotateArgs, rotated: &Rotated) -> Result<(), Failure> {
