@@ -103,6 +103,8 @@ check_takeover() {
 # The entry of an evicted mount is removed after that mount is gone.
 check_entry_removal() {
   is_listed() { ceph osd blocklist ls 2>/dev/null | grep -F "${NETWORK[storage]}.12:"; }
+  # A node records its mount when it opens a share.
+  await "write" smb 2 share 'put /etc/passwd written'
   unplug 2 && power_off 2
   await "eviction" is_listed
   recover 2
