@@ -1,6 +1,6 @@
 //! Curves and bars as SVG. Nothing is styled here but by class: pages run without inline styles.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Size of a chart in its own units.
 const WIDTH: u64 = 600;
@@ -40,7 +40,7 @@ fn points(curve: &Curve<'_>, (from, to): (u64, u64), most: u64) -> String {
 }
 
 /// A label of the time axis. The script shows it in local time.
-fn time_of_day(unix_s: u64) -> Markup {
+fn time_of_day(unix_s: u64) -> Html {
     let at = time::OffsetDateTime::from_unix_timestamp(unix_s.cast_signed());
     let at = at.unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
     let short = format!("{:02}:{:02}", at.hour(), at.minute());
@@ -53,7 +53,7 @@ pub(crate) fn chart(
     (from, to): (u64, u64),
     curves: &[Curve<'_>],
     words: impl Fn(u64) -> String,
-) -> Markup {
+) -> Html {
     let values = curves.iter().flat_map(|curve| &curve.points);
     let highest = values.map(|(_, value)| *value).max().unwrap_or_default();
     let most = round_up(highest);
@@ -84,7 +84,7 @@ pub(crate) fn chart(
 }
 
 /// A span of time within a longer one; an empty span is a mark. All in ms.
-pub(crate) fn bar(class: &str, (from, to): (i64, i64), (begin, end): (i64, i64)) -> Markup {
+pub(crate) fn bar(class: &str, (from, to): (i64, i64), (begin, end): (i64, i64)) -> Html {
     let whole = (end - begin).max(1);
     let part = |at: i64| (at.clamp(begin, end) - begin) * 1000 / whole;
     let (x, width) = (part(from), (part(to) - part(from)).max(6));

@@ -1,6 +1,6 @@
 //! What all pages have around them.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::{
     api::{Api, Failed},
@@ -45,7 +45,7 @@ pub(crate) fn pages() -> impl Iterator<Item = &'static Page> {
     MENU.into_iter().flat_map(|(_, pages)| pages)
 }
 
-fn document(title: &str, head: &Markup, body: &Markup) -> Markup {
+fn document(title: &str, head: &Html, body: &Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -63,12 +63,12 @@ fn document(title: &str, head: &Markup, body: &Markup) -> Markup {
 }
 
 /// A page without a menu.
-pub(crate) fn plain(title: &str, content: &Markup) -> Markup {
+pub(crate) fn plain(title: &str, content: &Html) -> Html {
     document(title, &html! {}, &html! { main .narrow { (content) } })
 }
 
 /// Loads the page once more, as a request of this site.
-pub(crate) fn again() -> Markup {
+pub(crate) fn again() -> Html {
     let head = html! { meta http-equiv="refresh" content="0"; };
     document(
         "One moment",
@@ -78,7 +78,7 @@ pub(crate) fn again() -> Markup {
 }
 
 /// A page that says what went wrong.
-pub(crate) fn of_failure(text: &str) -> Markup {
+pub(crate) fn of_failure(text: &str) -> Html {
     plain(
         "Error",
         &html! {
@@ -90,7 +90,7 @@ pub(crate) fn of_failure(text: &str) -> Markup {
 }
 
 /// A page with menu; `content` is its main part.
-pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) -> Markup {
+pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Html) -> Html {
     let groups = &MENU[..MENU.len() - usize::from(!api.is_operator())];
     let is_open = |pages: &[Page]| pages.iter().any(|(to, _)| *to == path);
     let body = html! {
@@ -125,7 +125,7 @@ pub(crate) fn with_menu(api: &Api, title: &str, path: &str, content: &Markup) ->
 }
 
 /// A page whose sections follow what happens.
-pub(crate) async fn of_view(api: &Api, view: &View) -> Result<Markup, Failed> {
+pub(crate) async fn of_view(api: &Api, view: &View) -> Result<Html, Failed> {
     let (mut sections, provenance) = view.render(api).await?;
     sections.insert(0, provenance::section(&provenance, None));
     let content = html! {

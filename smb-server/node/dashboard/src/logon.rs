@@ -12,7 +12,7 @@ use axum::{
     http::{Extensions, HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse as _, Redirect, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{Dashboard, Fields, FormFields, frame};
 
@@ -119,7 +119,7 @@ fn cookie(id: &str, seconds: u32) -> String {
 }
 
 /// GET /login.
-pub(crate) async fn show(Query(fields): Query<Fields>) -> Markup {
+pub(crate) async fn show(Query(fields): Query<Fields>) -> Html {
     form(None, next_of(&fields))
 }
 
@@ -185,7 +185,7 @@ pub(crate) async fn log_off(
         .into_response()
 }
 
-fn form(because: Option<&str>, next: &str) -> Markup {
+fn form(because: Option<&str>, next: &str) -> Html {
     frame::plain(
         "Log on",
         &html! {

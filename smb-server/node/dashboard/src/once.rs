@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use futures::future::{BoxFuture, FutureExt as _, Shared};
-use maud::{Markup, html};
+use maud::{Html, html};
 use parking_lot::Mutex;
 
 use crate::{Dashboard, FORM_BYTES_MAX, Fields, logon};
@@ -29,7 +29,7 @@ type Outcome = Shared<BoxFuture<'static, Option<(StatusCode, HeaderMap, Bytes)>>
 pub(crate) struct Submissions(Mutex<VecDeque<(Vec<u8>, Outcome)>>);
 
 /// The hidden inputs of a form: those of `fields` that it has no input for, and a new id.
-pub(crate) fn hidden(fields: &Fields, has_input: impl Fn(&str) -> bool) -> Markup {
+pub(crate) fn hidden(fields: &Fields, has_input: impl Fn(&str) -> bool) -> Html {
     let id = aws_lc_rs::rand::generate::<[u8; 16]>(&aws_lc_rs::rand::SystemRandom::new());
     html! {
         @for (name, value) in fields.iter().filter(|(name, _)| *name != FIELD && !has_input(name)) {

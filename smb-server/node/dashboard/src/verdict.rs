@@ -6,7 +6,7 @@ use admin_api::{
     nodes::NodeCondition,
     readiness::{Readiness, ReadinessState},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The clients that a finding affects, where they are known.
 fn affected(finding: &Finding, activity: &Activity, nodes: &[NodeCondition]) -> Option<String> {
@@ -61,7 +61,7 @@ pub(crate) fn is_incident(finding: &Finding) -> bool {
 }
 
 /// Shows the parts between backticks as commands.
-fn with_commands(text: &str) -> Markup {
+fn with_commands(text: &str) -> Html {
     html! {
         @for (at, part) in text.split('`').enumerate() {
             @if at % 2 == 1 { code { (part) } } @else { (part) }
@@ -70,7 +70,7 @@ fn with_commands(text: &str) -> Markup {
 }
 
 /// The list, or that there is nothing on it.
-pub(crate) fn markup(findings: &[Finding], activity: &Activity, nodes: &[NodeCondition]) -> Markup {
+pub(crate) fn markup(findings: &[Finding], activity: &Activity, nodes: &[NodeCondition]) -> Html {
     let is_critical = |finding: &Finding| finding.severity == Severity::Critical;
     let is_bad = findings.iter().any(is_critical);
     html! {
@@ -95,7 +95,7 @@ pub(crate) fn markup(findings: &[Finding], activity: &Activity, nodes: &[NodeCon
 }
 
 /// Whether a failure would be survived now, in one line.
-pub(crate) fn readiness(readiness: &Readiness) -> Markup {
+pub(crate) fn readiness(readiness: &Readiness) -> Html {
     let is_ready = readiness.state == ReadinessState::Ready;
     html! {
         p.readiness.state .good[is_ready] .doubtful[!is_ready] {

@@ -14,7 +14,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse as _, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     Dashboard, Fields, Last,
@@ -97,7 +97,7 @@ struct Preview {
     /// Handles that it concerns, as far as they are shown.
     handles: Vec<HandleView>,
     /// The choices.
-    choice: Markup,
+    choice: Html,
     button: &'static str,
 }
 
@@ -174,7 +174,7 @@ pub(crate) async fn carry_out(
     }
 }
 
-fn page(api: &Api, name: &str, fields: &Fields, preview: &Preview) -> Markup {
+fn page(api: &Api, name: &str, fields: &Fields, preview: &Preview) -> Html {
     let content = html! {
         h1 { (preview.title) }
         ul { @for line in &preview.lines { li { (line) } } }

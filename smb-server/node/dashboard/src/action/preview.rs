@@ -6,7 +6,7 @@ use admin_api::{
     routes::{GetHandles, GetNodesDrain, GetSessions, GetStatus},
     status::{NodeState, Status},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Action, INCIDENTS, Preview};
 use crate::{
@@ -85,7 +85,7 @@ pub(super) async fn of(api: &Api, action: &Action) -> Result<Preview, Failed> {
 }
 
 /// The nodes that serve, to choose from.
-async fn destinations(api: &Api) -> Result<Markup, Failed> {
+async fn destinations(api: &Api) -> Result<Html, Failed> {
     let status: Status = api.call(GetStatus).await?;
     Ok(html! {
         label for="to" { "To node" }

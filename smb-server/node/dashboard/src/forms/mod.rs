@@ -16,7 +16,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse as _, Redirect, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -232,7 +232,7 @@ pub(crate) async fn show(
     Path(name): Last,
     Query(mut fields): Query<Fields>,
     request: Request,
-) -> Result<Markup, Response> {
+) -> Result<Html, Response> {
     let (parts, _) = request.into_parts();
     let api = dashboard.api_of(&parts.extensions, &parts.headers).await?;
     let form = form_of(&api, &name, &fields)
@@ -276,7 +276,7 @@ pub(crate) async fn submit(
     Ok(frame::with_menu(&api, "Done", "", &content).into_response())
 }
 
-fn page(api: &Api, name: &str, form: &Form, fields: &Fields, refusal: Option<&str>) -> Markup {
+fn page(api: &Api, name: &str, form: &Form, fields: &Fields, refusal: Option<&str>) -> Html {
     let has_input = |field: &str| form.inputs.iter().any(|input| input.name == field);
     let content = html! {
         h1 { (form.title) }
@@ -294,7 +294,7 @@ fn page(api: &Api, name: &str, form: &Form, fields: &Fields, refusal: Option<&st
 }
 
 /// The inputs of one group; all but the general ones are under a heading that folds them.
-fn group(inputs: &[Input], fields: &Fields, is_open: bool) -> Markup {
+fn group(inputs: &[Input], fields: &Fields, is_open: bool) -> Html {
     let all = html! {
         @for input in inputs { (field(input, fields.get(input.name).map_or("", String::as_str))) }
     };
@@ -304,7 +304,7 @@ fn group(inputs: &[Input], fields: &Fields, is_open: bool) -> Markup {
     }
 }
 
-fn field(input: &Input, value: &str) -> Markup {
+fn field(input: &Input, value: &str) -> Html {
     let (name, help) = (
         input.name,
         html! { @if !input.help.is_empty() { small .quiet { (input.help) } } },

@@ -5,7 +5,7 @@ use admin_api::{
     routes::{GetClientsBlocked, GetSessions, GetWitness},
     witness::Found,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Key, Listing, Section, action, clock, some_names, text};
 use crate::api::{Api, Failed};
@@ -34,7 +34,7 @@ pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section
     ])
 }
 
-fn of_clients(listing: &Listing, activity: &Activity, is_operator: bool) -> Markup {
+fn of_clients(listing: &Listing, activity: &Activity, is_operator: bool) -> Html {
     let shown = activity.clients.len();
     let columns = [
         "Client", "Users", "At", "Sessions", "Handles", "Away", "Actions",
@@ -65,7 +65,7 @@ fn of_clients(listing: &Listing, activity: &Activity, is_operator: bool) -> Mark
     }
 }
 
-fn of_client(client: &ClientView, is_operator: bool) -> [Markup; 7] {
+fn of_client(client: &ClientView, is_operator: bool) -> [Html; 7] {
     let nodes: Vec<String> = client.nodes.iter().map(u64::to_string).collect();
     let address = client.client.as_str();
     [
@@ -84,7 +84,7 @@ fn of_client(client: &ClientView, is_operator: bool) -> [Markup; 7] {
     ]
 }
 
-fn of_sessions(sessions: &[SessionView]) -> Markup {
+fn of_sessions(sessions: &[SessionView]) -> Html {
     let known = sessions
         .iter()
         .filter_map(|s| Some((s, s.protocol.as_ref()?)));
@@ -120,7 +120,7 @@ fn of_sessions(sessions: &[SessionView]) -> Markup {
     }
 }
 
-fn of_blocks(blocks: &[BlockView], is_operator: bool) -> Markup {
+fn of_blocks(blocks: &[BlockView], is_operator: bool) -> Html {
     html! {
         @if !blocks.is_empty() {
             h2 { "Blocked" }
@@ -150,7 +150,7 @@ fn of_blocks(blocks: &[BlockView], is_operator: bool) -> Markup {
     }
 }
 
-fn of_witness(found: &Found, is_operator: bool) -> Markup {
+fn of_witness(found: &Found, is_operator: bool) -> Html {
     html! {
         h2 { "Witness registrations" }
         @if found.registrations.is_empty() {

@@ -1,7 +1,7 @@
 //! The last events.
 
 use admin_api::{events::RecentEvent, routes::GetEventsRecent};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Key, Listing, Section, clock, link};
 use crate::api::{Api, Failed};
@@ -22,11 +22,11 @@ pub(super) async fn sections(api: &Api, listing: &Listing) -> Result<Vec<Section
     Ok(vec![listing.search(), Section::new("events", markup)])
 }
 
-pub(super) fn table(api: &Api, events: &[RecentEvent]) -> Markup {
+pub(super) fn table(api: &Api, events: &[RecentEvent]) -> Html {
     super::table(COLUMNS, events.iter().map(|it| row(api, it)), NONE)
 }
 
-fn row(api: &Api, recent: &RecentEvent) -> [Markup; 3] {
+fn row(api: &Api, recent: &RecentEvent) -> [Html; 3] {
     let event = &recent.event;
     // Only the audit log knows the operator.
     let search = match event.kind.as_str() {

@@ -4,7 +4,7 @@ use admin_api::{
     failovers::{FailoverFile, FailoverView, HandleOutcome, PLAIN_HANDLES, ReturnView},
     routes::GetFailovers,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Section, date, table, text};
 use crate::{
@@ -27,7 +27,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     Ok(vec![Section::new("failovers", markup)])
 }
 
-fn of_failover(failover: &FailoverView) -> Markup {
+fn of_failover(failover: &FailoverView) -> Html {
     let begin = failover.begin_ms();
     let ends = failover.clients.iter();
     let end = ends.map(|client| client.write_ms.unwrap_or_default().max(client.last_ms));
@@ -70,7 +70,7 @@ fn of_failover(failover: &FailoverView) -> Markup {
     }
 }
 
-fn of_client(client: &ReturnView, span: (i64, i64)) -> Markup {
+fn of_client(client: &ReturnView, span: (i64, i64)) -> Html {
     let begin = span.0;
     html! {
         tr {
@@ -100,7 +100,7 @@ fn after(at: i64, begin: i64) -> String {
     }
 }
 
-fn of_file(file: &FailoverFile) -> [Markup; 4] {
+fn of_file(file: &FailoverFile) -> [Html; 4] {
     let class = match file.outcome {
         HandleOutcome::Lost => "bad",
         HandleOutcome::Waiting => "doubtful",

@@ -10,7 +10,7 @@ use admin_api::{
     routes::{GetAcl, GetAclChange, GetAclCheck},
 };
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Section, offer, table, text};
 use crate::{
@@ -57,7 +57,7 @@ pub(super) async fn sections(api: &Api, fields: &Fields) -> Result<Vec<Section>,
     Ok(sections)
 }
 
-fn section(id: &'static str, title: &str, content: Result<Markup, Failed>) -> Section {
+fn section(id: &'static str, title: &str, content: Result<Html, Failed>) -> Section {
     let markup = html! {
         h2 { (title) }
         @match content {
@@ -68,7 +68,7 @@ fn section(id: &'static str, title: &str, content: Result<Markup, Failed>) -> Se
     Section::new(id, markup)
 }
 
-fn acl(api: &Api, view: &FileAclView) -> Markup {
+fn acl(api: &Api, view: &FileAclView) -> Html {
     let row = |entry: &FileEntryView| {
         let of = [("path", view.path.as_str()), ("who", &entry.who)];
         [
@@ -99,7 +99,7 @@ fn acl(api: &Api, view: &FileAclView) -> Markup {
     }
 }
 
-fn access(view: &AccessView) -> Markup {
+fn access(view: &AccessView) -> Html {
     let row = |it: &DecisionView| {
         [
             text(&it.action),
@@ -115,7 +115,7 @@ fn access(view: &AccessView) -> Markup {
     }
 }
 
-fn change(view: &FileAclProgress) -> Markup {
+fn change(view: &FileAclProgress) -> Html {
     let row = |it: &UnchangedFile| {
         [
             html! { a href=(address(&it.path)) { (it.path) } },

@@ -5,7 +5,7 @@ use admin_api::{
     file_audit::{FileAccess, FileAccesses, LIMIT_DEFAULT},
     routes::GetAuditFiles,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Section, date, table, text};
 use crate::{
@@ -49,7 +49,7 @@ pub(super) async fn sections(api: &Api, fields: &Fields) -> Result<Vec<Section>,
     Ok(vec![Section::new("file-audit", markup)])
 }
 
-fn results(found: &FileAccesses) -> Markup {
+fn results(found: &FileAccesses) -> Html {
     let columns = ["Time", "User", "Operation", "Share", "Path", "Result"];
     let none = "No event matches. Only shares with the option audit record file access.";
     html! {
@@ -60,7 +60,7 @@ fn results(found: &FileAccesses) -> Markup {
     }
 }
 
-fn row(event: &FileAccess) -> [Markup; 6] {
+fn row(event: &FileAccess) -> [Html; 6] {
     [
         date(&event.time),
         html! { (event.user) " " span .quiet { (event.client) } },

@@ -6,7 +6,7 @@ use admin_api::{
     routes::{GetHandles, GetNodes, GetStatus},
 };
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Section, action, clock};
 use crate::api::{Api, Failed};
@@ -60,7 +60,7 @@ async fn id_of(api: &Api, name: &str) -> Result<u64, Failed> {
     })
 }
 
-fn classes(activity: &Activity) -> Markup {
+fn classes(activity: &Activity) -> Html {
     let classes = [
         (
             "Persistent",
@@ -98,7 +98,7 @@ fn classes(activity: &Activity) -> Markup {
 }
 
 /// Requests that wait for other clients.
-pub(super) fn waits(nodes: &[NodeCondition], is_operator: bool) -> Markup {
+pub(super) fn waits(nodes: &[NodeCondition], is_operator: bool) -> Html {
     let mut waits: Vec<_> = nodes.iter().flat_map(|node| &node.waits).collect();
     waits.sort_by_key(|wait| std::cmp::Reverse(wait.waits_s));
     html! {
@@ -140,7 +140,7 @@ pub(super) fn waits(nodes: &[NodeCondition], is_operator: bool) -> Markup {
     }
 }
 
-fn breaks(breaks: &[BreakView]) -> Markup {
+fn breaks(breaks: &[BreakView]) -> Html {
     html! {
         @if !breaks.is_empty() {
             h2 { "Lease breaks" }
@@ -164,7 +164,7 @@ fn breaks(breaks: &[BreakView]) -> Markup {
     }
 }
 
-fn form(filter: &Filter, node_name: Option<&str>) -> Markup {
+fn form(filter: &Filter, node_name: Option<&str>) -> Html {
     let node = (filter.node.map(|node| node.to_string())).or(node_name.map(str::to_owned));
     let fields = [
         ("user", "User", &filter.user),
@@ -187,7 +187,7 @@ fn form(filter: &Filter, node_name: Option<&str>) -> Markup {
     }
 }
 
-fn list(handles: &[HandleView], is_operator: bool) -> Markup {
+fn list(handles: &[HandleView], is_operator: bool) -> Html {
     html! {
         @if handles.is_empty() {
             p .quiet { "No handle matches." }
@@ -209,7 +209,7 @@ fn list(handles: &[HandleView], is_operator: bool) -> Markup {
     }
 }
 
-fn of_handle(handle: &HandleView, is_operator: bool) -> Markup {
+fn of_handle(handle: &HandleView, is_operator: bool) -> Html {
     html! {
         tr {
             th scope="row" data-label="File" {

@@ -1,7 +1,7 @@
 //! Long tables: search, sorting and pages. The choices are in the page's address.
 
 use admin_api::escaped;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Section, table_with_headings};
 use crate::Fields;
@@ -71,7 +71,7 @@ impl Listing {
         Section::new("search", form)
     }
 
-    fn page_links(&self, id: &str, (now, last): (usize, usize), count: usize) -> Markup {
+    fn page_links(&self, id: &str, (now, last): (usize, usize), count: usize) -> Html {
         let links = [
             ("First", 1),
             ("Previous", now - 1),
@@ -99,8 +99,8 @@ impl Listing {
         (id, columns, if_empty): (&str, [&str; N], &str),
         items: &[T],
         keys: impl Fn(&T) -> [Key; N],
-        row: impl Fn(&T) -> [Markup; N],
-    ) -> Markup {
+        row: impl Fn(&T) -> [Html; N],
+    ) -> Html {
         let (sort, page) = (format!("{id}-sort"), format!("{id}-page"));
         let search = self.get(SEARCH).to_lowercase();
         let has = |keys: &[Key], word| {

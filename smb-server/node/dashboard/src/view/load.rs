@@ -6,7 +6,7 @@ use admin_api::{
     load::{LoadSample, LoadView, OfLoad},
     routes::GetLoad,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Section, bytes};
 use crate::{
@@ -32,7 +32,7 @@ pub(super) async fn sections(api: &Api, is_cluster: bool) -> Result<Vec<Section>
     Ok(vec![Section::new("load", markup(&load, now.as_secs()))])
 }
 
-fn markup(load: &LoadView, now: u64) -> Markup {
+fn markup(load: &LoadView, now: u64) -> Html {
     let first = load.samples.first().map_or(now, |sample| sample.at_unix_s);
     let newest = load.samples.last().map_or(now, |sample| sample.at_unix_s);
     let span = newest.saturating_sub(first).clamp(SPAN_MIN_S, SPAN_MAX_S);
@@ -93,7 +93,7 @@ fn time(us: u64) -> String {
 }
 
 /// The cluster's throughput in the last hour.
-pub(super) fn overview(load: &LoadView) -> Markup {
+pub(super) fn overview(load: &LoadView) -> Html {
     let newest = load.samples.last().map_or(0, |sample| sample.at_unix_s);
     let oldest = newest.saturating_sub(SPAN_MIN_S);
     let curve = |name, value: fn(&LoadSample) -> u64| {

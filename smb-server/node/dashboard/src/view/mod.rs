@@ -23,7 +23,7 @@ use admin_api::options::{OptionInfo, OptionValue};
 pub(crate) use admin_api::size::bytes;
 use admin_api::{escaped, in_use::Filter, top::TopOrder};
 use axum::{extract::Query, http::Uri};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::listing::{Key, Listing};
 use crate::{
@@ -34,11 +34,11 @@ use crate::{
 /// A part of a page that changes by itself.
 pub(crate) struct Section {
     pub(crate) id: &'static str,
-    pub(crate) markup: Markup,
+    pub(crate) markup: Html,
 }
 
 impl Section {
-    fn new(id: &'static str, markup: Markup) -> Self {
+    fn new(id: &'static str, markup: Html) -> Self {
         Self { id, markup }
     }
 }
@@ -214,21 +214,21 @@ pub(crate) fn filter_of(fields: &Fields) -> Filter {
 }
 
 /// A link to the page that says what an action does, before it is done.
-pub(crate) fn action(name: &str, fields: &[(&str, &str)], text: &str) -> Markup {
+pub(crate) fn action(name: &str, fields: &[(&str, &str)], text: &str) -> Html {
     link(&format!("/do/{name}"), fields, text)
 }
 
 /// A link to a form.
-pub(crate) fn edit(name: &str, fields: &[(&str, &str)], text: &str) -> Markup {
+pub(crate) fn edit(name: &str, fields: &[(&str, &str)], text: &str) -> Html {
     link(&format!("/edit/{name}"), fields, text)
 }
 
 /// The same, for operators only.
-fn offer(api: &Api, name: &str, fields: &[(&str, &str)], text: &str) -> Markup {
+fn offer(api: &Api, name: &str, fields: &[(&str, &str)], text: &str) -> Html {
     html! { @if api.is_operator() { (edit(name, fields, text)) " " } }
 }
 
-fn link(path: &str, fields: &[(&str, &str)], text: &str) -> Markup {
+fn link(path: &str, fields: &[(&str, &str)], text: &str) -> Html {
     let fields = fields.iter();
     let fields: Vec<String> = fields
         .map(|(name, value)| format!("{name}={}", escaped(value)))
@@ -239,21 +239,24 @@ fn link(path: &str, fields: &[(&str, &str)], text: &str) -> Markup {
 /// A table whose first column names its rows; `if_empty` instead if it has none.
 fn table<const N: usize>(
     columns: [&str; N],
-    rows: impl IntoIterator<Item = [Markup; N]>,
+    rows: impl IntoIterator<Item = [Html; N]>,
     if_empty: &str,
-) -> Markup {
+) -> Html {
     table_with_headings(columns, |at| text(columns[at]), rows, if_empty)
 }
 
 /// A [`table`] whose headings are more than the names of its columns.
 fn table_with_headings<const N: usize>(
     columns: [&str; N],
-    heading: impl Fn(usize) -> Markup,
-    rows: impl IntoIterator<Item = [Markup; N]>,
+    heading: impl Fn(usize) -> Html,
+    rows: impl IntoIterator<Item = [Html; N]>,
     if_empty: &str,
-) -> Markup {
-    let rows: Vec<[Markup; N]> = rows.into_iter().collect();
-    let is_shown = |at: usize| rows.iter().any(|row| !row[at].0.is_empty());
+) -> Html {
+    let rows: Vec<[Html; N]> = rows.into_iter().collect();
+    let is_shown = |at: usize| {
+        rows.iter()
+            .any(|row| !row[at].clone().into_string().is_empty())
+    };
     let shown: Vec<usize> = (0..N).filter(|at| is_shown(*at)).collect();
     html! {
         @if rows.is_empty() { p .quiet { (if_empty) } } @else {
@@ -274,12 +277,12 @@ fn table_with_headings<const N: usize>(
     }
 }
 
-fn text(value: impl std::fmt::Display) -> Markup {
+fn text(value: impl std::fmt::Display) -> Html {
     html! { (value) }
 }
 
 /// A row with the label and the value of each option.
-fn option_rows(all: &[OptionInfo], values: &[(&str, OptionValue)]) -> Vec<[Markup; 2]> {
+fn option_rows(all: &[OptionInfo], values: &[(&str, OptionValue)]) -> Vec<[Html; 2]> {
     let row = |info: &OptionInfo| {
         let (_, value) = values.iter().find(|(name, _)| *name == info.name)?;
         Some([text(info.label), text(value)])
@@ -288,7 +291,7 @@ fn option_rows(all: &[OptionInfo], values: &[(&str, OptionValue)]) -> Vec<[Marku
 }
 
 /// Names with commas; of a long list only the first ones.
-fn some_names(names: &[String]) -> Markup {
+fn some_names(names: &[String]) -> Html {
     let (first, more) = names.split_at(names.len().min(10));
     html! {
         (first.join(", "))
@@ -297,13 +300,13 @@ fn some_names(names: &[String]) -> Markup {
 }
 
 /// The time of a day, of a date and time in RFC 3339. The script shows it in local time.
-pub(crate) fn clock(time: &str) -> Markup {
+pub(crate) fn clock(time: &str) -> Html {
     let short = time.get(11..19).unwrap_or(time);
     html! { time datetime=(time) title=(time) { (short) " UTC" } }
 }
 
 /// The same with its date.
-fn date(time: &str) -> Markup {
+fn date(time: &str) -> Html {
     let short = time.get(..19).unwrap_or(time).replace('T', " ");
     html! { time .date datetime=(time) title=(time) { (short) " UTC" } }
 }

@@ -10,7 +10,7 @@ use admin_api::{
     routes::{GetEventsRecent, GetLoad, GetNodes, GetStatus},
     status::{NodeState, NodeView, Status},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Section, action, bytes, edit, events, handles, shares};
 use crate::{
@@ -54,7 +54,7 @@ pub(super) async fn sections(api: &Api) -> Result<Vec<Section>, Failed> {
     ])
 }
 
-fn numbers(status: &Status, activity: &Activity) -> Markup {
+fn numbers(status: &Status, activity: &Activity) -> Html {
     let numbers = [
         ("Clients", activity.clients_all, "/clients"),
         ("Sessions", status.sessions, "/clients"),
@@ -73,7 +73,7 @@ fn numbers(status: &Status, activity: &Activity) -> Markup {
     }
 }
 
-fn of_nodes(status: &Status, nodes: &[NodeCondition], is_operator: bool) -> Markup {
+fn of_nodes(status: &Status, nodes: &[NodeCondition], is_operator: bool) -> Html {
     let newest = nodes.iter().map(|node| node.applied).max();
     html! {
         h2 { "Nodes" }
@@ -101,7 +101,7 @@ fn of_node(
     told: Option<&NodeCondition>,
     (leader, newest): (Option<u64>, Option<u64>),
     is_operator: bool,
-) -> Markup {
+) -> Html {
     let id = node.id.to_string();
     let is_good = node.state == NodeState::Up && node.reach == "answers";
     let behind = told.map(|told| newest.unwrap_or_default() - told.applied);
@@ -166,7 +166,7 @@ fn of_shares(
     nodes: &[NodeCondition],
     activity: &Activity,
     is_operator: bool,
-) -> Markup {
+) -> Html {
     let has_owners = activity.shares.iter().any(|share| share.owner.is_some());
     let mut shown: Vec<&ShareUse> = activity.shares.iter().collect();
     if shown.len() > SHARES {
@@ -211,7 +211,7 @@ fn of_share(
     status: &Status,
     nodes: &[NodeCondition],
     (has_owners, is_operator): (bool, bool),
-) -> Markup {
+) -> Html {
     let has_server =
         (status.nodes.iter()).any(|it| it.state != NodeState::Down && !it.smb.is_empty());
     let troubles = status.troubles.iter();
@@ -260,7 +260,7 @@ fn of_share(
     }
 }
 
-fn incidents(findings: &[Finding], is_operator: bool) -> Markup {
+fn incidents(findings: &[Finding], is_operator: bool) -> Html {
     html! {
         @if findings.iter().any(verdict::is_incident) {
             p {

@@ -11,7 +11,7 @@ use admin_api::{
     snapshots::{OfSnapshots, ShareSnapshotsView, SnapshotView},
 };
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Key, Listing, Section, bytes, date, offer, option_rows, table, text};
 use crate::api::{Api, Failed};
@@ -43,7 +43,7 @@ pub(crate) async fn snapshots_of(api: &Api, share: &str) -> Result<ShareSnapshot
 }
 
 /// How full a share's file system is.
-pub(super) fn used(space: Option<&ShareSpace>) -> Markup {
+pub(super) fn used(space: Option<&ShareSpace>) -> Html {
     html! {
         @if let Some(space) = space {
             meter min="0" max="100" value=(space.used_percent()) aria-hidden="true" {}
@@ -121,7 +121,7 @@ pub(super) async fn one(api: &Api, name: &str) -> Result<Vec<Section>, Failed> {
     ])
 }
 
-fn options(api: &Api, share: &ShareView) -> Markup {
+fn options(api: &Api, share: &ShareView) -> Html {
     let of = [("share", share.name.as_str())];
     let all = share
         .options()
@@ -144,7 +144,7 @@ fn options(api: &Api, share: &ShareView) -> Markup {
     }
 }
 
-fn permissions(api: &Api, share: &ShareView) -> Markup {
+fn permissions(api: &Api, share: &ShareView) -> Html {
     let row = |entry: &EntryView| {
         let of = [("share", share.name.as_str()), ("who", &entry.who)];
         [
@@ -174,7 +174,7 @@ fn time_of(snapshot: &str) -> Option<String> {
     ))
 }
 
-fn of_snapshots(api: &Api, share: &str, all: &ShareSnapshotsView) -> Markup {
+fn of_snapshots(api: &Api, share: &str, all: &ShareSnapshotsView) -> Html {
     let row = |one: &SnapshotView| {
         [
             time_of(&one.name).map_or_else(|| text(&one.name), |time| date(&time)),
@@ -201,7 +201,7 @@ fn of_snapshots(api: &Api, share: &str, all: &ShareSnapshotsView) -> Markup {
     }
 }
 
-fn of_quotas(api: &Api, share: &str, quotas: Result<QuotasView, Failed>) -> Markup {
+fn of_quotas(api: &Api, share: &str, quotas: Result<QuotasView, Failed>) -> Html {
     let limit = |limit: Option<u64>| text(limit.map_or_else(|| "none".to_owned(), bytes));
     let row = |quota: &QuotaView| {
         let user = quota.user.clone().unwrap_or_else(|| quota.uid.to_string());

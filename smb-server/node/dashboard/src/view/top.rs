@@ -4,7 +4,7 @@ use admin_api::{
     routes::GetTop,
     top::{IoRate, OfTop, TopOrder, TopView},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Section, bytes, table, text};
 use crate::api::{Api, Failed};
@@ -27,7 +27,7 @@ pub(super) async fn sections(api: &Api, order: TopOrder) -> Result<Vec<Section>,
     Ok(vec![Section::new("top", markup(&top, order))])
 }
 
-fn markup(top: &TopView, chosen: TopOrder) -> Markup {
+fn markup(top: &TopView, chosen: TopOrder) -> Html {
     html! {
         p .quiet {
             "Reads and writes of the last few seconds. Queue is a request's time in Holdfast, and "
@@ -46,7 +46,7 @@ fn markup(top: &TopView, chosen: TopOrder) -> Markup {
     }
 }
 
-fn list(subject: &str, rates: &[IoRate]) -> Markup {
+fn list(subject: &str, rates: &[IoRate]) -> Html {
     let row = |rate: &IoRate| {
         let nodes: Vec<String> = rate.nodes.iter().map(u64::to_string).collect();
         [

@@ -5,7 +5,7 @@ use admin_api::{
     routes::{GetGroups, GetUsers},
     users::UserView,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Key, Listing, Section, offer, some_names, text};
 use crate::api::{Api, Failed};
@@ -66,7 +66,7 @@ fn state_of(user: &UserView) -> (&'static str, &'static str, &'static str) {
     }
 }
 
-fn user(api: &Api, user: &UserView) -> [Markup; 4] {
+fn user(api: &Api, user: &UserView) -> [Html; 4] {
     let of = [("user", user.name.as_str())];
     let (state, form, action) = state_of(user);
     let actions = html! {
@@ -82,7 +82,7 @@ fn user(api: &Api, user: &UserView) -> [Markup; 4] {
     ]
 }
 
-fn group(api: &Api, group: &GroupView) -> [Markup; 4] {
+fn group(api: &Api, group: &GroupView) -> [Html; 4] {
     let of = [("group", group.name.as_str())];
     let actions = html! {
         (offer(api, "member-add", &of, "Add member …"))
