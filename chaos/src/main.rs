@@ -240,6 +240,7 @@ async fn run_bench(args: BenchArgs) -> anyhow::Result<bool> {
         ceph_user: args.ceph_user,
         delay: (args.delay_on).zip(args.delay_ms.map(std::time::Duration::from_millis)),
         peer,
+        peer_directory: args.peer_directory,
         sections,
         printer: Printer { json: args.json },
     })

@@ -4,6 +4,7 @@
 
 mod beside;
 mod disks;
+mod everyday;
 mod files;
 mod jobs;
 mod mds;
@@ -35,6 +36,8 @@ pub enum Section {
     Rows,
     /// Many small files, and listings, beside smbd
     Files,
+    /// Processor time and log entries of everyday work on a cluster with a fence
+    Everyday,
     /// Many clients at three nodes, with the same documents
     Office,
     /// A directory that is watched at one node and changed at another
@@ -51,10 +54,11 @@ pub enum Section {
 
 impl Section {
     /// Those of a whole run, in their order.
-    pub const EVERY: [Self; 7] = [
+    pub const EVERY: [Self; 8] = [
         Self::Opens,
         Self::Rows,
         Self::Files,
+        Self::Everyday,
         Self::Office,
         Self::Notify,
         Self::Wire,
@@ -68,6 +72,7 @@ impl Section {
             Self::Opens => "opens",
             Self::Rows => "rows",
             Self::Files => "files",
+            Self::Everyday => "everyday",
             Self::Office => "office",
             Self::Notify => "notify",
             Self::Wire => "wire",
@@ -85,7 +90,7 @@ pub struct Scale {
     pub seconds: f64,
     /// Rounds of a row.
     pub rounds: usize,
-    /// What the names of rows beside smbd must contain.
+    /// What the names of rows must contain.
     pub row: String,
     /// Files that are copied, looked at and deleted.
     pub small_files: u32,
@@ -147,6 +152,8 @@ pub struct BenchOptions {
     pub delay: Option<(String, std::time::Duration)>,
     /// Another SMB server.
     pub peer: Option<Target>,
+    /// The directory of its share, if it is Samba on this machine.
+    pub peer_directory: Option<PathBuf>,
     /// Which sections.
     pub sections: Vec<Section>,
     /// How to print.
@@ -173,6 +180,9 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     }
     if wants(Section::Files) {
         files::files(options).await?;
+    }
+    if wants(Section::Everyday) {
+        everyday::everyday(options).await?;
     }
     if wants(Section::Office) {
         office::office(printer, scale, &options.cluster).await?;

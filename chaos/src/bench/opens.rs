@@ -223,8 +223,10 @@ pub async fn opens(printer: Printer, scale: &Scale, targets: &[Target]) -> anyho
     );
     printer.row(Section::Opens, &text, json!({"columns": ["server", "class", "connections", "per_second", "p50_ms", "p99_ms", "granted"]}));
     let mut halves = BTreeMap::new();
+    let mut classes = OpenClass::EVERY.to_vec();
+    classes.retain(|class| class.word().contains(&scale.row));
     for connections in CONNECTIONS {
-        for class in OpenClass::EVERY {
+        for &class in &classes {
             let mut rounds: Vec<Vec<OpenRow>> = vec![Vec::new(); targets.len()];
             for place in (0..scale.rounds).flat_map(|round| in_turn(targets.len(), round)) {
                 let row = open_load(&targets[place], class, connections, scale.seconds).await?;
@@ -236,7 +238,7 @@ pub async fn opens(printer: Printer, scale: &Scale, targets: &[Target]) -> anyho
                 halves.insert((target.name.clone(), connections, class.word()), p50);
             }
         }
-        for target in targets {
+        for target in targets.iter().filter(|_| scale.row.is_empty()) {
             let of = |class: OpenClass| {
                 halves
                     .get(&(target.name.clone(), connections, class.word()))
@@ -254,6 +256,9 @@ pub async fn opens(printer: Printer, scale: &Scale, targets: &[Target]) -> anyho
                 json!({"server": target.name, "connections": connections, "persistent_to_durable_p50": times}),
             );
         }
+    }
+    if !"sequential".contains(&scale.row) {
+        return Ok(());
     }
     sequential(printer, scale, targets).await
 }

@@ -202,7 +202,7 @@ async fn all_sent(sockets: &[PathBuf]) -> anyhow::Result<Sent> {
 }
 
 /// The sum of a counter over its labels, in the text of an exporter.
-fn total(text: &str, counter: &str) -> Option<f64> {
+pub(super) fn total(text: &str, counter: &str) -> Option<f64> {
     let lines = text.lines().filter(|line| {
         line.strip_prefix(counter)
             .is_some_and(|rest| rest.starts_with(['{', ' ']))
