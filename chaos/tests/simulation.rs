@@ -26,16 +26,14 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::Refusal | Bug::Rewrite | Bug::JournalRelease | Bug::JournalSize => 1,
         Bug::Address | Bug::SharedLock => 3,
         Bug::ShareMode | Bug::Timeout => 4,
-        Bug::Reclaim => 7,
-        Bug::DeleteOnClose | Bug::Rename => 10,
+        Bug::Reclaim | Bug::Barrier => 7,
+        Bug::DeleteOnClose | Bug::Rename | Bug::Break => 10,
         Bug::PosixUnlock => 15,
-        Bug::Break => 16,
-        Bug::AssumeDead => 33,
         Bug::LockReplay => 36,
         Bug::Consent => 55,
         Bug::Cache => 126,
-        Bug::Barrier => 1723,
-        Bug::ReplayWaits => 4588,
+        Bug::ReplayWaits => 148,
+        Bug::AssumeDead => 309,
     }
 }
 

@@ -14,6 +14,7 @@ mod dates;
 mod delegation;
 mod evidence;
 mod fence;
+mod folder_delegation;
 mod former_leader;
 mod joining;
 mod late_changes;

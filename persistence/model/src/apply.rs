@@ -33,7 +33,7 @@ impl State {
                 shared_ms,
                 command,
             } => {
-                self.end_delegation(*grip, now.plus(*shared_ms));
+                self.share_delegation(*grip, now, *shared_ms);
                 &**command
             }
             command => command,
@@ -42,7 +42,7 @@ impl State {
             Command::InFolder(folder, command) => (Some(*folder), &**command),
             command => (None, command),
         };
-        if let Some((grip, holder)) = self.stands_in_the_way(command) {
+        if let Some((grip, holder)) = self.stands_in_the_way(command, folder) {
             return fx.into_applied(Outcome::Delegated {
                 grip,
                 node: holder.node,

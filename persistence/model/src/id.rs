@@ -85,6 +85,9 @@ pub struct FileKey {
 }
 
 impl FileKey {
+    /// The size of a [range](Self::range). All nodes must agree on it.
+    pub const RANGE_INODES: u64 = 64;
+
     /// The unnamed stream of the same file.
     #[must_use]
     pub const fn unnamed(self) -> Self {
@@ -104,6 +107,35 @@ impl FileKey {
     #[must_use]
     pub const fn is_contents(self) -> bool {
         self.stream == self.contents().stream
+    }
+
+    /// A key that stands for the files of an aligned range of [`Self::RANGE_INODES`] inode numbers.
+    #[must_use]
+    pub const fn range(self) -> Self {
+        Self {
+            volume: self.volume,
+            inode: self.inode - self.inode % Self::RANGE_INODES,
+            generation: 0,
+            stream: u64::MAX - 2,
+        }
+    }
+
+    /// Tells whether this is the key of a [range](Self::range).
+    #[must_use]
+    pub const fn is_range(self) -> bool {
+        self.stream == self.range().stream
+    }
+
+    /// Tells whether this key stands for several files or names.
+    #[must_use]
+    pub const fn is_group(self) -> bool {
+        self.is_contents() || self.is_range()
+    }
+
+    /// Tells whether this is the [key of a name](NameClaim::key).
+    #[must_use]
+    pub const fn is_name(self) -> bool {
+        self.volume == u64::MAX && self.generation == u64::MAX
     }
 }
 

@@ -20,6 +20,7 @@ mod domain;
 mod fence;
 mod files;
 mod flush;
+mod folder_delegation;
 mod freshness;
 mod fuzz;
 mod golden;

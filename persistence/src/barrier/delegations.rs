@@ -1,7 +1,7 @@
 //! How files come to be delegated to this node, and how another node gets them.
 //!
 //! A node asks for all files while it is the only one with clients and no fence could hold up its
-//! end, else for those that it opens again and again. A node that wants a file of another one's
+//! end, else for those that it opens again and again, and for [folders](super::folders). A node that wants a file of another one's
 //! asks for its consent, which goes into the log with the command. From its consent on the other
 //! node uses the delegation no more, also when the log never gets the command.
 
@@ -16,7 +16,7 @@ use persistence_model::{
 use raftstore::{Passed, Point};
 use tokio::time::Instant;
 
-use super::{late_writes, propose::Proposer};
+use super::{folders, late_writes, propose::Proposer};
 use crate::config::Fence;
 use crate::error::StoreError;
 use crate::peer::rpc::{Answer, Call};
@@ -51,9 +51,6 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
     let mut next_review = Instant::now() + period;
     // There is nothing to review before the first delegation or doubt.
     let mut is_idle = true;
-    // A request for delegations whose outcome is unknown can be applied as long as this
-    // incarnation lives, and nothing would wake this task then.
-    let mut unconfirmed = None;
     loop {
         let woken = proposer.local.wake.notified();
         if is_idle {
@@ -64,12 +61,10 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
         loop {
             // Most opens end before that.
             tokio::time::sleep(LOOK_PAUSE).await;
-            let has_more = tend(&proposer, &mut unconfirmed).await;
+            let has_more = tend(&proposer).await;
             is_idle = false;
             if Instant::now() >= next_review {
-                let own = proposer.node.live_incarnation(proposer.node.id);
-                unconfirmed = unconfirmed.filter(|asked| Some(*asked) == own);
-                is_idle = !review(&proposer).await && unconfirmed.is_none();
+                is_idle = !review(&proposer).await;
                 next_review = Instant::now() + period;
             }
             if !has_more {
@@ -92,7 +87,9 @@ async fn review(proposer: &Arc<Proposer>) -> bool {
     let now = node.replica.log_time();
     let old = held.iter().filter(|(_, since)| since.plus(age) <= now);
     let (of_all, may_keep) = node.with_state(|state| {
-        let own = state.holder_of_names().filter(|(_, h)| h.node == node.id);
+        let own = state
+            .holder_of_names(None)
+            .filter(|(_, h)| h.node == node.id);
         (own.map(|(grip, _)| grip), may_hold_all(node, state))
     });
     let back = old.map(|(grip, _)| *grip);
@@ -103,14 +100,14 @@ async fn review(proposer: &Arc<Proposer>) -> bool {
 
 /// Every open at another node waits for the holder of all files. With a fence that can fail, that
 /// wait has no limit: the holder may have any file open, and is not declared dead.
-fn may_hold_all(node: &LocalNode, state: &State) -> bool {
+pub(super) fn may_hold_all(node: &LocalNode, state: &State) -> bool {
     let has_fence = matches!(node.config.fence, Fence::Command { .. })
         || state.fence_settings().is_some_and(|s| !s.levels.is_empty());
     !has_fence || (state.nodes()).all(|other| other.id == node.id || other.is_voter_only())
 }
 
 /// One round. Says whether there is more to do, now or later.
-async fn tend(proposer: &Arc<Proposer>, unconfirmed: &mut Option<Incarnation>) -> bool {
+async fn tend(proposer: &Arc<Proposer>) -> bool {
     let node = &proposer.node;
     let now = node.replica.log_time();
     let lasting = |state: &State| {
@@ -135,7 +132,7 @@ async fn tend(proposer: &Arc<Proposer>, unconfirmed: &mut Option<Incarnation>) -
     {
         tracing::debug!(%error, "locks that last are known to this node alone");
     }
-    ask_for_more(proposer, unconfirmed).await;
+    ask_for_more(proposer).await;
     let given_up = proposer.local.given_up(node);
     let unused = given_up
         .iter()
@@ -144,7 +141,7 @@ async fn tend(proposer: &Arc<Proposer>, unconfirmed: &mut Option<Incarnation>) -
     !given_up.is_empty() || node.with_state(State::has_local_records)
 }
 
-async fn ask_for_more(proposer: &Proposer, unconfirmed: &mut Option<Incarnation>) {
+async fn ask_for_more(proposer: &Proposer) {
     let node = &proposer.node;
     let now = node.replica.log_time();
     let wanted = proposer.local.take_wanted();
@@ -174,7 +171,6 @@ async fn ask_for_more(proposer: &Proposer, unconfirmed: &mut Option<Incarnation>
         files,
     };
     if let Err(error) = proposer.propose(Entry::Plain(ask), OWN_MAX).await {
-        *unconfirmed = Some(incarnation);
         tracing::debug!(%error, "no file is delegated to this node yet");
     }
 }
@@ -186,11 +182,7 @@ async fn give_back(proposer: &Arc<Proposer>, grips: &[Grip]) {
     };
     for back in grips.chunks(DELEGATIONS_AT_ONCE) {
         proposer.local.give_up(back);
-        let covered = |state: &State| {
-            back.iter()
-                .flat_map(|grip| covered_by(state, *grip))
-                .collect()
-        };
+        let covered = |state: &State| state.local_files_under(back);
         let command = Command::BringOpens {
             node: node.id,
             incarnation,
@@ -210,16 +202,6 @@ async fn give_back(proposer: &Arc<Proposer>, grips: &[Grip]) {
     }
 }
 
-/// The files that may have local opens or locks under a delegation.
-fn covered_by(state: &State, grip: Grip) -> Vec<FileKey> {
-    match grip.file {
-        Some(file) => vec![file],
-        None => (state.local_files().into_iter().map(|(file, _)| file))
-            .chain(state.locked_files(LogTime(u64::MAX)))
-            .collect(),
-    }
-}
-
 impl Proposer {
     /// Has a command of a client decided: here if that is possible and `may_answer` allows it, else
     /// by the log.
@@ -233,6 +215,11 @@ impl Proposer {
         if may_answer {
             let here = || self.answer_here(&command, folder, deadline);
             if let Some(outcome) = here().await? {
+                return Ok(outcome);
+            }
+            if folders::acquire(self, (&command, folder), deadline).await
+                && let Some(outcome) = here().await?
+            {
                 return Ok(outcome);
             }
             if late_writes::announce(self, &command, folder).await
@@ -292,7 +279,10 @@ impl Proposer {
         command: Command,
         deadline: Instant,
     ) -> Result<Outcome, StoreError> {
-        let holder = |state: &State| state.stands_in_the_way(&command);
+        let holder = |state: &State| match &command {
+            Command::InFolder(folder, command) => state.stands_in_the_way(command, Some(*folder)),
+            command => state.stands_in_the_way(command, None),
+        };
         let mut in_the_way = self
             .node
             .with_state(holder)
@@ -301,7 +291,7 @@ impl Proposer {
         loop {
             if let Some((grip, node)) = in_the_way {
                 self.ask_consent(grip, node, deadline).await?;
-                entry = entry.with_consent(grip, self.node.config.shared_for);
+                entry = entry.with_consent(grip, self.folders.shared_for(&self.node, grip));
             }
             let left = deadline.saturating_duration_since(Instant::now());
             match self.propose_entry(&entry, left).await? {
@@ -361,7 +351,7 @@ impl Proposer {
         }
         self.local.give_up(&[grip]);
         self.local.wake.notify_one();
-        self.answer_when_brought(|state| covered_by(state, grip))
+        self.answer_when_brought(|state| state.local_files_under(&[grip]))
             .await
     }
 

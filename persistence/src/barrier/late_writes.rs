@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use persistence_model::{
-    Command, FenceCommand, FileKey, Incarnation, LATE_WRITERS_AT_ONCE, LateWriter, LocalChange,
-    Outcome, RequestedDurability, ShareId, State, WithLocks,
+    Command, FenceCommand, FileKey, Grip, Holder, Incarnation, LATE_WRITERS_AT_ONCE, LateWriter,
+    LocalChange, Outcome, RequestedDurability, ShareId, State, WithLocks,
 };
 use tokio::time::{Instant, sleep};
 
@@ -154,16 +154,18 @@ impl ChangedFiles {
         (command, folder): (&Command, Option<FileKey>),
     ) -> Option<(FileKey, ShareId, String)> {
         let (change, (share, path)) = (command.local_change()?, place_of(state, command)?);
-        let holder = match change {
-            LocalChange::File(file) => state.holder_of(file),
-            LocalChange::Name => state.holder_of_names(),
+        let own = |(grip, holder): (Grip, Holder)| (holder.node == node.id).then_some(grip);
+        let of_names = state.holder_of_names(folder).and_then(own);
+        let grip = match change {
+            LocalChange::File(file) => state.holder_of(file).and_then(own),
+            LocalChange::Name => of_names,
         };
-        let (grip, _) = holder.filter(|(_, holder)| holder.node == node.id)?;
-        if !state.blocks_files() || needs_no_record(node, state) {
+        let is_held = grip.is_some_and(|grip| !grip.is_range() || of_names.is_some());
+        if !is_held || !state.blocks_files() || needs_no_record(node, state) {
             return None;
         }
         // Clients of other nodes may work in the folder of a single delegated file.
-        let keys = keys_of(state, change, folder.filter(|_| grip.file.is_none()));
+        let keys = keys_of(state, change, folder.filter(|_| of_names.is_some()));
         let key = self.0.lock().choose(change, keys)?;
         let path = match key.is_contents() {
             true => format!("{}*", path.trim_end_matches(|letter| letter != '\\')),

@@ -30,7 +30,7 @@ pub(crate) struct LocalDecisions {
     /// Held during a flush: there is one at a time.
     pub(super) turn: Arc<tokio::sync::Mutex<()>>,
     /// There may be work for [`super::delegations::run`].
-    pub(super) wake: Notify,
+    pub(super) wake: Arc<Notify>,
     /// Holders that have not consented when they were last asked: since when, and when last.
     pub(super) refusals: Mutex<BTreeMap<NodeId, (Instant, Instant)>>,
     opened: AtomicU64,
@@ -85,6 +85,13 @@ impl Drop for InLog<'_> {
 }
 
 impl LocalDecisions {
+    pub(super) fn new(wake: Arc<Notify>) -> Self {
+        Self {
+            wake,
+            ..Self::default()
+        }
+    }
+
     /// Nothing is decided locally about these files before the result is dropped.
     pub(super) fn enter_log(&self, files: Vec<FileKey>) -> InLog<'_> {
         let mut books = self.books.lock();

@@ -14,6 +14,7 @@ use smb_types::durations::Durations;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use crate::barrier::folders::Folders;
 use crate::barrier::late_writes::ChangedFiles;
 use crate::barrier::local_decisions::LocalDecisions;
 use crate::error::StoreError;
@@ -31,6 +32,7 @@ pub(crate) struct Proposer {
     /// Decisions made without the log.
     pub(crate) local: LocalDecisions,
     pub(super) changed_files: ChangedFiles,
+    pub(super) folders: Folders,
     /// Nodes that a barrier could not ask, for the failure detector.
     suspicions: mpsc::UnboundedSender<NodeId>,
     /// How often another node was asked how far it is.
@@ -46,8 +48,9 @@ impl Proposer {
     pub(crate) fn new(node: Arc<LocalNode>) -> (Self, mpsc::UnboundedReceiver<NodeId>) {
         let (suspicions, suspected) = mpsc::unbounded_channel();
         let proposer = Self {
+            local: LocalDecisions::new(Arc::clone(&node.replica.has_delegations)),
             node,
-            local: LocalDecisions::default(),
+            folders: Folders::default(),
             changed_files: ChangedFiles::default(),
             suspicions,
             barriers_asked: AtomicU64::new(0),

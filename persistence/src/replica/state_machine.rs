@@ -45,6 +45,8 @@ pub(crate) struct StateMachine {
     pub(crate) inflight: Arc<InflightIo>,
     /// This node may have `LateWriter` records to look after.
     pub(crate) has_late_writers: Notify,
+    /// This node may have got a delegation, which it has to give back in time.
+    pub(crate) has_delegations: Arc<Notify>,
     authority: watch::Sender<Option<Authority>>,
     cluster_config: watch::Sender<ClusterConfig>,
     /// Counts changes of which incarnations are live.
@@ -88,6 +90,7 @@ impl StateMachine {
             unconfirmed: Mutex::default(),
             inflight: Arc::default(),
             has_late_writers: Notify::new(),
+            has_delegations: Arc::default(),
             authority: watch::Sender::new(None),
             cluster_config: watch::Sender::new(cluster_config),
             incarnations: watch::Sender::new(0),
@@ -183,6 +186,9 @@ impl StateMachine {
                     Vec::new()
                 }
             }));
+        }
+        if matches!(command, Command::Delegate { node, .. } if *node == self.node) {
+            self.has_delegations.notify_one();
         }
         if command.footprint().barrier == Barrier::AllNodes {
             interested = self.live_nodes();
@@ -555,17 +561,12 @@ impl Machine for StateMachine {
         self.placed.write().position = EventPosition::behind(index);
         self.history.reached(index);
         if std::mem::take(&mut self.side.lock().replaced) {
-            let live = self.with_state(|state| {
-                state
-                    .nodes()
-                    .filter(|node| node.is_live())
-                    .map(|node| node.id)
-                    .collect::<Vec<_>>()
-            });
+            let live = self.live_nodes();
             self.unconfirmed
                 .lock()
                 .record_all(index, live.into_iter().filter(|node| *node != self.node));
             self.inflight.replaced(index);
+            self.has_delegations.notify_one();
         }
         self.applied.send_replace(index);
         if self.with_state(|state| state.late_writers_of(self.node).next().is_some()) {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use persistence_model::{
-    Audited, Command, Share, ShareOption, SharePlacement, ShareSettings, State, UnixUser,
+    Audited, Command, FileKey, Share, ShareOption, SharePlacement, ShareSettings, State, UnixUser,
 };
 use smb_backend::{Backend, FileKind, MemoryBackend, RelPath};
 
-use super::super::{Program, Run};
+use super::super::{Program, Run, digest};
 use super::Service;
 use super::node::USER;
 use crate::client::ClientIdentity;
@@ -36,6 +36,10 @@ fn home() -> String {
 
 /// Makes the workload of a seed, and its directories.
 pub(super) fn prepare(files: &MemoryBackend, run: &Run) -> Arc<Workload> {
+    // A range that is delegated has most of the files, three, or one.
+    let steps = [1, FileKey::RANGE_INODES / 3, FileKey::RANGE_INODES];
+    let step = steps[(digest(run.seed, b"inodes") % 3) as usize];
+    files.set_inode_step(step.try_into().expect("no step is zero"));
     let roots = [home(), format!("{}\\{INNER_SHARE}", home())];
     let mut directories = vec![HOMES_SHARE.to_owned()];
     let long = long_directory();

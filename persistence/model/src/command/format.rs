@@ -17,6 +17,9 @@ impl Command {
     pub fn format(&self) -> u16 {
         match self {
             Self::DateNote(_) => level::DATES,
+            Self::Delegate { files, .. } if files.iter().flatten().any(|it| it.is_group()) => {
+                level::FOLDER_DELEGATIONS
+            }
             Self::Delegate { .. } | Self::BringOpens { .. } => level::DELEGATIONS,
             Self::Consented { command, .. } => command.format().max(level::DELEGATIONS),
             Self::InFolder(_, command) => command.format().max(level::BLOCKED_FILES),

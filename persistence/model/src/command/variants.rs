@@ -475,7 +475,7 @@ pub enum Command {
         node: NodeId,
         /// Its present incarnation.
         incarnation: Incarnation,
-        /// Which files; None stands for all.
+        /// Which files, folder contents and inode ranges; None stands for all files.
         files: Vec<Option<FileKey>>,
     },
     /// A node gives delegations back; 0.2.0 also sends its local opens with it. → Done | Rejected

@@ -1,14 +1,16 @@
 //! Which delegations and local opens a command meets on its way through the log.
 //!
 //! A holder opens by itself files that no other node has open. So a command of another node that
-//! opens the file needs the holder's consent. The holder of all files gives names, too: a command
-//! of another node that gives one needs its consent.
+//! opens the file needs the holder's consent. The holder of a folder gives its names: a command of
+//! another node that gives one, or that has to wait for one, needs its consent.
+
+use std::collections::BTreeSet;
 
 use super::table::FileConsent;
 use crate::command::{Command, DisconnectReason, ReclaimKind, Subject};
 use crate::effects::Effects;
 use crate::event::Event;
-use crate::id::{FileKey, Incarnation, NodeId, OpenId};
+use crate::id::{FileKey, Incarnation, LogTime, NodeId, OpenId};
 use crate::record::{Grip, Holder};
 use crate::state::State;
 
@@ -35,21 +37,63 @@ impl State {
         }
     }
 
-    /// The holder that has to consent to a command.
+    /// A holder that has to consent to a command; `folder` as in [`Command::InFolder`].
     #[must_use]
-    pub fn stands_in_the_way(&self, command: &Command) -> Option<(Grip, Holder)> {
+    pub fn stands_in_the_way(
+        &self,
+        command: &Command,
+        folder: Option<FileKey>,
+    ) -> Option<(Grip, Holder)> {
         if self.delegation_count() == 0 {
             return None;
         }
-        if let Some((_, by)) = command.delegation_row().gives
-            && let Some((grip, holder)) = self.holder_of_names()
-            && holder.incarnation != by
-        {
-            return Some((grip, holder));
-        }
-        let (file, by) = self.entered_by(command)?;
-        self.holder_of(file)
-            .filter(|(_, holder)| by != Some(holder.incarnation))
+        self.holder_of_name_in(command, folder).or_else(|| {
+            let (file, by) = self.entered_by(command)?;
+            self.holder_of(file)
+                .filter(|(_, holder)| by != Some(holder.incarnation))
+        })
+    }
+
+    /// Another node that may have a local claim on the name of a command.
+    fn holder_of_name_in(
+        &self,
+        command: &Command,
+        folder: Option<FileKey>,
+    ) -> Option<(Grip, Holder)> {
+        let row = command.delegation_row();
+        let by = match (row.gives, row.file) {
+            (Some((_, by)), _) if folder.is_none() => return self.other_holder_of_names(by),
+            (Some((_, by)), _) => by,
+            // The file may be one that the holder has made, and not yet confirmed.
+            (None, FileConsent::Enters(file, by))
+                if folder.is_some() && row.awaits.is_some() && !self.is_recorded(file) =>
+            {
+                by
+            }
+            (None, _) => return None,
+        };
+        self.holder_of_names(folder)
+            .filter(|(_, holder)| holder.incarnation != by)
+    }
+
+    /// The files whose local opens and locks must be in the records before some delegations end.
+    #[must_use]
+    pub fn local_files_under(&self, grips: &[Grip]) -> Vec<FileKey> {
+        let keys: BTreeSet<Option<FileKey>> = grips.iter().map(|grip| grip.file).collect();
+        let is_covered = |file: FileKey| {
+            [Some(file), Some(file.range()), None]
+                .iter()
+                .any(|key| keys.contains(key))
+        };
+        // A claim tells neither its folder nor the file that it replaces.
+        let claims_name = |file: &FileKey| {
+            let mut opens = self.file(file).into_iter().flat_map(|it| &it.opens);
+            opens.any(|id| self.open(*id).is_some_and(|open| open.claim.is_some()))
+        };
+        (self.local_files().into_iter().map(|(file, _)| file))
+            .chain(self.locked_files(LogTime(u64::MAX)))
+            .filter(|file| is_covered(*file) || claims_name(file))
+            .collect()
     }
 
     /// Whether a node other than `node` may have a file open without a record.

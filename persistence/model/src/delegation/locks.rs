@@ -70,8 +70,9 @@ impl State {
         let Some((open, file)) = self.open(id).and_then(|o| Some((o, self.file(&o.file?)?))) else {
             return false;
         };
+        // A range stops covering the file when its open is flushed, which leaves the locks local.
         file.key == file.key.unnamed()
-            && self.decides_about(file.key, by, permit)
+            && (self.grip_on(file.key, by, permit)).is_some_and(|grip| !grip.is_range())
             && is_ours(open)
             && !outlives(self, open, Loss::Connection)
             && self.profiles(file.key).all(|it| {

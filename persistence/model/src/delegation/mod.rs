@@ -4,7 +4,8 @@
 //! `table` says for every command where it may be decided and which holder has to consent.
 //! `opens`, `reservations`, `locks` and `names` check that no other client or node is concerned,
 //! then run the log's own function for the command on the local layer of the state. `flush` packs
-//! that layer into commands, and `apply` records them.
+//! that layer into commands, and `apply` records them. `wanted` names the delegations that a
+//! command lacks.
 
 pub(crate) mod apply;
 mod consent;
@@ -14,6 +15,7 @@ mod names;
 mod opens;
 mod reservations;
 mod table;
+mod wanted;
 
 pub use flush::WithLocks;
 pub use table::LocalRule;
@@ -66,15 +68,26 @@ impl State {
         }
     }
 
-    /// Whether an incarnation holds the delegation of a file, and still uses it.
-    fn decides_about(&self, file: FileKey, by: Incarnation, permit: Permit<'_>) -> bool {
-        let holder = self.holder_of(file);
-        holder.is_some_and(|(grip, holder)| holder.incarnation == by && (permit.uses)(grip))
+    /// The delegation of a file, if an incarnation holds it and still uses it.
+    fn grip_on(&self, file: FileKey, by: Incarnation, permit: Permit<'_>) -> Option<Grip> {
+        let (grip, holder) = self.holder_of(file)?;
+        (holder.incarnation == by && (permit.uses)(grip)).then_some(grip)
     }
 
-    /// Whether an incarnation may give names: it holds all files.
+    fn decides_about(&self, file: FileKey, by: Incarnation, permit: Permit<'_>) -> bool {
+        self.grip_on(file, by, permit).is_some()
+    }
+
+    /// Whether an incarnation may open a file that it has found by name. A range also covers files
+    /// that other nodes are making, and only the folder's holder knows every claim on a name.
+    fn may_enter(&self, file: FileKey, by: Incarnation, permit: Permit<'_>) -> bool {
+        let grip = self.grip_on(file, by, permit);
+        grip.is_some_and(|grip| !grip.is_range() || self.gives_names(by, permit))
+    }
+
+    /// Whether an incarnation may give names in the folder of a command.
     fn gives_names(&self, by: Incarnation, permit: Permit<'_>) -> bool {
-        let holder = self.holder_of_names();
+        let holder = self.holder_of_names(permit.folder);
         holder.is_some_and(|(grip, holder)| holder.incarnation == by && (permit.uses)(grip))
     }
 

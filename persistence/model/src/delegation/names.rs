@@ -1,6 +1,6 @@
 //! Local renames and marks for deletion: of a file with one open, which is local.
 //!
-//! A new name must be free at all nodes, so only the holder of all files gives one. Its claim
+//! A new name must be free at all nodes, so only the holder of its folder gives one. Its claim
 //! is in the local open, which is flushed before the log decides another command about the name.
 
 use super::{PATH_BYTES_MAX, Permit};

@@ -31,10 +31,7 @@ impl State {
             return None;
         };
         let key = r.file?;
-        if r.overwrites
-            || !self.decides_about(key, r.incarnation, permit)
-            || !self.is_for_one_node(r)
-        {
+        if r.overwrites || !self.may_enter(key, r.incarnation, permit) || !self.is_for_one_node(r) {
             return None;
         }
         let is_beside = self.has_record_of(key) && !self.has_local_record(key);

@@ -7,7 +7,7 @@
 
 use super::Permit;
 use crate::command::{Command, OpenRequest, confirm, open};
-use crate::id::{FileKey, LogTime};
+use crate::id::LogTime;
 use crate::outcome::Outcome;
 use crate::state::State;
 
@@ -37,7 +37,8 @@ impl State {
             } => {
                 // Another client may have come to the new file first, by another name.
                 let is_alone = file == reserved || self.is_unopened(file);
-                if !is_alone || !self.may_create(file, r, permit) {
+                let is_ours = self.decides_about(file, r.incarnation, permit);
+                if !is_alone || !is_ours || !self.is_calm(r.share, file) {
                     return None;
                 }
                 self.apply_locally(now, |state, fx| {
@@ -57,7 +58,7 @@ impl State {
         permit: Permit<'_>,
     ) -> Option<Outcome> {
         let place = match (r.file, r.claim) {
-            (Some(file), _) if r.overwrites => file,
+            (Some(file), _) if r.overwrites && self.may_enter(file, r.incarnation, permit) => file,
             // A new stream has a colon.
             (None, Some(name))
                 if !r.path.contains(':') && self.gives_names(r.incarnation, permit) =>
@@ -66,10 +67,7 @@ impl State {
             }
             _ => return None,
         };
-        if !self.is_for_one_node(r)
-            || !self.is_unopened(place)
-            || !self.may_create(place, r, permit)
-        {
+        if !self.is_for_one_node(r) || !self.is_unopened(place) || !self.is_calm(r.share, place) {
             return None;
         }
         let id = self.next_local(r.incarnation, None);
@@ -77,9 +75,5 @@ impl State {
             self.apply_locally(now, |state, fx| open::reserve_at(state, fx, r, id, place));
         self.note_local(id, place);
         Some(outcome)
-    }
-
-    fn may_create(&self, file: FileKey, r: &OpenRequest, permit: Permit<'_>) -> bool {
-        self.decides_about(file, r.incarnation, permit) && self.is_calm(r.share, file)
     }
 }

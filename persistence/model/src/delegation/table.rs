@@ -37,7 +37,7 @@ pub(super) struct Row<'a> {
     /// None: only the log decides it.
     local: Option<LocalRule>,
     pub(super) file: FileConsent<'a>,
-    /// It gives this name for this incarnation: the holder of all files has to consent.
+    /// It gives this name for this incarnation: the holder of its folder has to consent.
     pub(super) gives: Option<(NameClaim, Incarnation)>,
     /// It waits while another open holds this name.
     pub(super) awaits: Option<NameClaim>,

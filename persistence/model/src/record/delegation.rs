@@ -5,10 +5,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{FileKey, Incarnation, LogTime, NodeId};
 
-/// The right to decide about a file, or about all files, and its holder.
+/// The right to decide about some files or names, and its holder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Delegation {
-    /// The file with all its streams; None: every file that has no delegation of its own.
+    /// A file with all its streams, the names of a folder ([`FileKey::contents`]), or a
+    /// [`FileKey::range`]. None: all files and names. The narrowest delegation counts.
     pub file: Option<FileKey>,
     /// The node that decides; None: the log does, as several nodes use the file.
     pub holder: Option<Holder>,
@@ -17,6 +18,13 @@ pub struct Delegation {
 }
 
 impl Delegation {
+    /// Its grant and its holder, if it has one.
+    pub(crate) fn grip(&self) -> Option<(Grip, Holder)> {
+        let (file, holder) = (self.file, self.holder?);
+        let grant = holder.grant;
+        Some((Grip { file, grant }, holder))
+    }
+
     /// Its place in the index of delegations without a holder.
     pub(crate) fn ended(&self) -> Option<(LogTime, Option<FileKey>)> {
         self.holder.is_none().then_some((self.free_from, self.file))
@@ -52,4 +60,12 @@ pub struct Grip {
     pub file: Option<FileKey>,
     /// Number of the grant.
     pub grant: u64,
+}
+
+impl Grip {
+    /// Whether it is the delegation of a [`FileKey::range`].
+    #[must_use]
+    pub fn is_range(self) -> bool {
+        self.file.is_some_and(FileKey::is_range)
+    }
 }

@@ -9,34 +9,51 @@ use crate::upgrade::level;
 const DELEGATIONS_MAX: usize = 1 << 16;
 
 impl State {
-    /// The node that decides about a file, and by which delegation.
+    /// The node that decides about a file, and by which delegation. A range does not cover a file
+    /// that is in the records, so its opens and reclaims never wait for the range's holder.
     #[must_use]
     pub fn holder_of(&self, file: FileKey) -> Option<(Grip, Holder)> {
+        let holder = self.narrowest_holder(Some(file.unnamed()));
+        holder.filter(|(grip, _)| !(grip.is_range() && self.is_recorded(file)))
+    }
+
+    /// The node that gives names in a folder without the log. Without a folder, only the holder of
+    /// all files does.
+    #[must_use]
+    pub fn holder_of_names(&self, folder: Option<FileKey>) -> Option<(Grip, Holder)> {
+        self.narrowest_holder(folder.map(FileKey::contents))
+            .filter(|_| self.level() >= level::COVERED)
+    }
+
+    /// The holder by the key's own delegation, or else by that of its range, or of all files.
+    fn narrowest_holder(&self, key: Option<FileKey>) -> Option<(Grip, Holder)> {
         if self.delegations.is_empty() {
             return None;
         }
-        let file = Some(file.unnamed());
-        let own = self.delegations.get(&file);
+        let mut delegations = [key, key.map(FileKey::range), None]
+            .into_iter()
+            .filter_map(|key| self.delegations.get(&key));
         // One whose holder has ended says nothing any more.
-        let own = own.filter(|own| own.holder.is_none_or(|holder| self.holds(&holder)));
-        let delegation = own.or_else(|| self.delegations.get(&None))?;
-        let holder = delegation.holder.filter(|holder| self.holds(holder))?;
-        let grip = Grip {
-            file: delegation.file,
-            grant: holder.grant,
-        };
-        Some((grip, holder))
+        (delegations.find(|it| it.holder.is_none_or(|holder| self.holds(&holder))))?.grip()
     }
 
-    /// The node that gives names without the log: the holder of all files.
+    /// A node other than `than` that gives names in any folder.
+    pub(crate) fn other_holder_of_names(&self, than: Incarnation) -> Option<(Grip, Holder)> {
+        if self.level() < level::COVERED {
+            return None;
+        }
+        let is_other = |(_, it): &(Grip, Holder)| it.incarnation != than && self.holds(it);
+        (self.delegations.values())
+            .filter(|it| it.file.is_none_or(FileKey::is_group))
+            .filter_map(Delegation::grip)
+            .find(is_other)
+    }
+
+    /// When a delegation that is in force was granted.
     #[must_use]
-    pub fn holder_of_names(&self) -> Option<(Grip, Holder)> {
-        let holder = self.delegations.get(&None)?.holder?;
-        let grip = Grip {
-            file: None,
-            grant: holder.grant,
-        };
-        (self.level() >= level::COVERED && self.holds(&holder)).then_some((grip, holder))
+    pub fn granted_at(&self, grip: Grip) -> Option<LogTime> {
+        let delegation = self.delegations.get(&grip.file)?;
+        self.is_in_force(grip).then_some(delegation.free_from)
     }
 
     /// Whether this very grant is still in force.
@@ -73,7 +90,7 @@ impl State {
         self.delegations.len()
     }
 
-    /// The single files that are delegated to an incarnation, with the time of each grant.
+    /// The delegations of an incarnation but that of all files, with the time of each grant.
     pub fn delegations_of(&self, of: Incarnation) -> impl Iterator<Item = (Grip, LogTime)> {
         self.delegations.values().filter_map(move |delegation| {
             let holder = delegation.holder.filter(|h| h.incarnation == of)?;
@@ -97,6 +114,13 @@ impl State {
         self.file(&file).is_some() || self.named_streams(&file).next().is_some()
     }
 
+    /// The same without local opens.
+    pub(crate) fn is_recorded(&self, file: FileKey) -> bool {
+        let file = file.unnamed();
+        (self.file(&file).is_some() && !self.has_local_record(file))
+            || self.named_streams(&file).next().is_some()
+    }
+
     /// Replaces or removes the record of a delegation.
     fn set_delegation(&mut self, file: Option<FileKey>, new: Option<Delegation>) {
         let old = match new {
@@ -116,9 +140,17 @@ impl State {
         holder.is_some_and(|holder| holder.grant == grip.grant)
     }
 
-    /// A holder has consented to the end of its delegation. The file is not delegated again before
-    /// `free_from`.
-    pub(crate) fn end_delegation(&mut self, grip: Grip, free_from: LogTime) {
+    /// A holder has consented to the end of its delegation. The log decides for `shared_ms`.
+    pub(crate) fn share_delegation(&mut self, grip: Grip, now: LogTime, shared_ms: u64) {
+        if shared_ms == 0 && grip.file.is_some_and(FileKey::is_group) {
+            self.return_delegation(grip, now);
+        } else {
+            self.end_delegation(grip, now.plus(shared_ms));
+        }
+    }
+
+    /// The file is not delegated again before `free_from`.
+    fn end_delegation(&mut self, grip: Grip, free_from: LogTime) {
         if self.is_granted(grip) {
             let ended = Delegation {
                 file: grip.file,
@@ -175,16 +207,26 @@ impl State {
             },
         );
         // From this level on all nodes know that a file goes with all files.
-        let is_covered = self.level() >= level::COVERED
-            && file.is_some_and(|file| {
-                self.holder_of(file)
-                    .is_some_and(|(grip, holder)| grip.file.is_none() && holder.node != to)
-            });
+        let is_covered =
+            self.level() >= level::COVERED && file.is_some_and(|key| self.is_covered(key, to));
         // All files go to a node only while no other one has clients.
         let mut others = self.nodes().filter(|node| node.id != to && node.is_live());
         is_free
             && !is_covered
             && (file.is_some() || !others.any(|n| self.sessions_of_node(n.id).next().is_some()))
+    }
+
+    /// Whether a new delegation would take something from a wider one without a consent.
+    fn is_covered(&self, key: FileKey, to: NodeId) -> bool {
+        // It would leave recorded files, beside which there may be local opens, without a holder.
+        if key.is_range() {
+            return self.narrowest_holder(None).is_some();
+        }
+        let holder = match key.is_contents() {
+            true => self.holder_of_names(Some(key)),
+            false => self.holder_of(key),
+        };
+        holder.is_some_and(|(_, holder)| holder.node != to)
     }
 
     /// Gives a file, or all of them, to a node if it is free.
@@ -194,7 +236,7 @@ impl State {
         file: Option<FileKey>,
         to: (NodeId, Incarnation),
     ) {
-        let file = file.map(FileKey::unnamed);
+        let file = file.map(|key| if key.is_group() { key } else { key.unnamed() });
         if !self.may_be_delegated(now, file, to.0) {
             return;
         }

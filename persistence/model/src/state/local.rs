@@ -253,9 +253,12 @@ impl State {
             return;
         };
         let is_flushed = self.has_flushed(node, of, flush.sequence);
-        let holds = |file: FileKey| {
-            self.holder_of(file)
-                .is_some_and(|(_, h)| h.incarnation == of)
+        let is_same =
+            |it: &State| (it.node(node)).is_some_and(|it| it.is_live() && it.incarnation == of);
+        // The reservation of a name does not tell its folder, but is flushed before any consent.
+        let holds = |file: FileKey| match file.is_name() {
+            true => is_same(self) && is_same(old),
+            false => (self.holder_of(file)).is_some_and(|(_, h)| h.incarnation == of),
         };
         let is_kept = |file: &FileKey| {
             holds(*file) && (!old.local.files.contains(file) || !self.has_record_of(*file))

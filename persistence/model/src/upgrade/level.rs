@@ -135,3 +135,5 @@ pub(crate) const FORGOTTEN_DIRECTORIES: u16 = 9;
 pub(crate) const ADVISORY_LOCKS: u16 = 9;
 /// Managed storage follows its monitors, and can be replaced.
 pub(crate) const STORAGE_MOVES: u16 = 9;
+/// The names of a folder, and ranges of inode numbers, can be delegated.
+pub(crate) const FOLDER_DELEGATIONS: u16 = 9;

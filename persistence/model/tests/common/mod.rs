@@ -131,10 +131,20 @@ impl World {
 
     /// Lets the holder decide; `uses`: it has not given its delegations up.
     pub fn locally(&mut self, command: &Command, uses: bool) -> Option<Outcome> {
+        self.locally_in(None, command, uses)
+    }
+
+    /// The same with the command's folder.
+    pub fn locally_in(
+        &mut self,
+        folder: Option<FileKey>,
+        command: &Command,
+        uses: bool,
+    ) -> Option<Outcome> {
         let permit = Permit {
             uses: &|_| uses,
             is_settled: true,
-            folder: None,
+            folder,
             may_change: &|_, _| true,
         };
         let outcome = self

@@ -51,6 +51,7 @@ pub struct MemoryBackend {
 struct Volume {
     names: Mutex<()>,
     next_inode: AtomicU64,
+    inode_step: AtomicU64,
     /// The files whose kernel file handle was asked for, by inode number.
     with_handles: Mutex<BTreeMap<u64, Weak<Inode>>>,
     budget: Arc<Budget>,
@@ -84,6 +85,11 @@ impl MemoryBackend {
         })
     }
 
+    /// Sets the distance between the inode numbers of new files.
+    pub fn set_inode_step(&self, step: std::num::NonZeroU64) {
+        self.volume.inode_step.store(step.get(), Ordering::Relaxed);
+    }
+
     /// An empty volume of `bytes_max` bytes with its own clock.
     pub fn with(bytes_max: u64, clock: impl Fn() -> FileTime + Send + Sync + 'static) -> Self {
         let budget = Arc::new(Budget {
@@ -101,6 +107,7 @@ impl MemoryBackend {
         let volume = Volume {
             names: Mutex::new(()),
             next_inode: AtomicU64::new(2),
+            inode_step: AtomicU64::new(1),
             with_handles: Mutex::default(),
             budget,
             clock: Arc::new(clock),
@@ -159,7 +166,8 @@ impl MemoryBackend {
             .join_again(name)
             .map_err(|e| BackendError::from_path(e, path.as_str()))?;
         let now = self.now();
-        let number = self.volume.next_inode.fetch_add(1, Ordering::Relaxed);
+        let step = self.volume.inode_step.load(Ordering::Relaxed);
+        let number = self.volume.next_inode.fetch_add(step, Ordering::Relaxed);
         let inode = new_inode(
             &self.volume.budget,
             number,
