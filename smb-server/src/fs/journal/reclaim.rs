@@ -57,7 +57,8 @@ pub(in crate::fs) async fn for_reclaim(
     let mut may_be_blocked = blocks_files;
     loop {
         let has_block = store.with_state(|it| it.journal_of(file).is_some_and(|it| it.is_block()));
-        may_begin &= !has_block;
+        // The late write of an unfenced node would make the journal impossible to merge.
+        may_begin &= !has_block && !store.with_state(|it| it.is_blocked(file));
         let known = (server.journals.by_file.lock().get(&file).cloned()).filter(|_| !has_block);
         let recorded = store.with_state(|state| {
             begun_journal(state, file).map(|it| (state.journal_node(it), it.problem.is_some()))
