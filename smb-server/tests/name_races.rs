@@ -11,7 +11,7 @@ use smb_backend::{
 use smb_proto::info::{FileClass, FileRenameInformation, RenameFlags};
 use smb_proto::message::{create::CreateRequest, set_info::SetInfoRequest};
 use smb_server::{ServerConfig, Store as _, StoreExt as _};
-use smb_types::{AccessMask, CreateOptions, FileId, NtStatus};
+use smb_types::{AccessMask, CreateOptions, FileId, NtStatus, ShareAccess};
 
 use crate::rig::{
     Rig,
@@ -119,6 +119,34 @@ async fn a_create_that_has_waited_does_not_open_the_former_file_of_its_name() {
         held.persistent + 1,
         "no open in between"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_by_a_name_that_has_lost_its_file_excludes_no_open_by_another_name() {
+    for loses_name in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let rig = on_disk(dir.path());
+        let mut client = Machine::new(&rig, 1, "plain").await;
+        let mut holder = Machine::new(&rig, 2, "plain").await;
+        let exclusive = CreateRequest {
+            share_access: ShareAccess::NONE,
+            ..plain("a")
+        };
+        let (held, request) = (holder.open(&exclusive).await, plain("b"));
+        fs::hard_link(dir.path().join("a"), dir.path().join("b")).unwrap();
+        if !loses_name {
+            let began = tokio::time::Instant::now();
+            let refused = client.create(&request).await;
+            assert_eq!(refused, Err(NtStatus::SHARING_VIOLATION));
+            assert_eq!(began.elapsed(), Duration::ZERO);
+            continue;
+        }
+        fs::remove_file(dir.path().join("a")).unwrap();
+        let mut answer = pin!(client.create(&request));
+        assert_waits(&mut answer).await;
+        holder.close(held).await;
+        answer.await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]

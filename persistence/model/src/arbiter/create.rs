@@ -138,6 +138,13 @@ pub(crate) fn meets_anybody(state: &State, r: &OpenRequest, key: FileKey) -> boo
             .any(|o| o.oplock.breaking || oplock_limit.is_some_and(|limit| o.oplock.level > limit))
 }
 
+impl State {
+    /// The opens whose share modes exclude the open of an existing file.
+    pub fn opens_excluding<'a>(&'a self, r: &'a OpenRequest) -> impl Iterator<Item = &'a Open> {
+        (r.file.into_iter()).flat_map(move |key| excluding(self, r, key, None, |_| true))
+    }
+}
+
 /// Such opens of others whose share modes exclude a new one.
 pub(crate) fn excluding<'a>(
     state: &'a State,

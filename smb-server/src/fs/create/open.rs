@@ -10,6 +10,7 @@ mod completion;
 mod create_guid;
 mod new_stream;
 mod refused_replay;
+mod stale_name;
 mod take_up;
 
 use std::sync::{Arc, OnceLock};
@@ -52,6 +53,8 @@ use crate::{
 const ATTEMPTS_MAX: usize = 32;
 /// How many of those may follow the loss of a stream's file.
 const STREAM_REPEATS: usize = 4;
+/// How many may follow a sharing violation.
+const CONFLICT_REPEATS: usize = 3;
 
 /// Where an attempt ends.
 enum AttemptEnd {
@@ -141,6 +144,7 @@ pub(super) async fn open(
         checked: None,
         denied: None,
         reserving: None,
+        conflicts: 0..CONFLICT_REPEATS,
     };
     // A stream takes several lookups, and its file may be renamed or deleted between two of them.
     let mut repeats = 0..STREAM_REPEATS * usize::from(params.target.stream.is_some());
@@ -185,6 +189,7 @@ struct OpenAttempt<'a> {
     denied: Option<persistence_model::FileKey>,
     /// Held from its first reservation on.
     reserving: Option<Arc<()>>,
+    conflicts: std::ops::Range<usize>,
 }
 
 impl OpenAttempt<'_> {
@@ -431,6 +436,11 @@ impl OpenAttempt<'_> {
             // An open of a file that has lost the name is not in the way of this one.
             Outcome::Refused(NtStatus::SHARING_VIOLATION | NtStatus::DELETE_PENDING)
                 if target.look_again(found, &handle)?.is_none() =>
+            {
+                Ok(AttemptEnd::Again)
+            }
+            Outcome::Refused(NtStatus::SHARING_VIOLATION)
+                if Box::pin(self.is_conflict_over(key, &request)).await? =>
             {
                 Ok(AttemptEnd::Again)
             }
