@@ -96,6 +96,10 @@ pub(crate) async fn take_in(
     }
     let sealed_by = decrypted_by.as_ref().map(|session| session.session_id);
     let elements = register(connection, headers, sealed_by)?;
+    // Behind other requests of a compound, it could keep the connection's other watches waiting.
+    if elements[0].header.command == Command::ChangeNotify {
+        *elements[0].request.place.lock() = Some(connection.notify_order.append());
+    }
     if connection.negotiated().is_none() || elements[0].header.command == Command::Negotiate {
         negotiate::handle(server, connection, &bytes, elements).await?;
         return Ok(None);

@@ -40,9 +40,15 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
         ctx.session()?,
         ctx.connection.peer.ip(),
     )?;
+    // A client with two requests in progress waits for the answer to the first.
+    let place = ctx.request.place.lock().take();
+    if let Some(place) = &place {
+        place.until_first().await;
+    }
     start_watch(ctx, &open, &request)?;
     let message_id = ctx.request.message_id;
     open.notify.lock().waiting.push_back(message_id);
+    drop(place);
     let result = wait(ctx, &open, &request).await;
     open.notify
         .lock()

@@ -104,6 +104,8 @@ pub struct Connection {
     /// Connection.RDMATransformIds.
     pub(crate) rdma_transforms: OnceLock<Vec<u16>>,
     requests: Mutex<Requests>,
+    /// Of the CHANGE_NOTIFY requests.
+    pub(crate) notify_order: super::arrival_order::ArrivalOrder,
     next_async_id: AtomicU64,
     writer: mpsc::Sender<Frame>,
     /// How far the client has what was written to it.
@@ -168,6 +170,7 @@ impl Connection {
             rdma_transforms: OnceLock::new(),
             has_posix: AtomicBool::new(false),
             requests: Mutex::new(Requests::default()),
+            notify_order: Default::default(),
             next_async_id: AtomicU64::new(1),
             writer,
             outgoing,

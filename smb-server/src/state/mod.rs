@@ -1,6 +1,7 @@
 //! The server's own state (MS-SMB2 3.3.1): what one node knows about its connections. What outlives
 //! a node is a record, not here.
 
+mod arrival_order;
 pub mod backup_marks;
 pub mod channel_sequence;
 pub mod client_table;

@@ -52,6 +52,8 @@ pub struct Request {
     /// Told once the answer to an asynchronous request is on its way.
     pub(crate) answered: Notify,
     silence: Mutex<Silence>,
+    /// Among the CHANGE_NOTIFY requests of its connection, until its open has queued it.
+    pub(crate) place: Mutex<Option<super::arrival_order::Place>>,
 }
 
 impl Request {
@@ -68,6 +70,7 @@ impl Request {
             file_id: Mutex::new(None),
             answered: Notify::new(),
             silence: Mutex::new(Silence::Ended),
+            place: Mutex::new(None),
         }
     }
 
