@@ -80,7 +80,7 @@ pub(super) async fn perform(
         flow,
         bytes,
         is_lone: transfer.is_unbuffered && !expects_company(open),
-        search: &share.depth_search,
+        log_writers: &share.log_writers,
     };
     let in_flight = match depth.try_enter(request) {
         Some(in_flight) => in_flight,

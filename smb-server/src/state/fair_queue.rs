@@ -151,22 +151,14 @@ impl FairQueue {
 
     /// Call it once for each [`Held`].
     pub(crate) fn give_back(&self, held: &Held) {
-        self.give_back_and_resize(held, None, |capacity, _| capacity);
+        self.0.lock().give_back(held);
     }
 
-    /// The same, with a new bound. `resize` gets the capacity, and whether anything waits.
-    pub(crate) fn give_back_and_resize(
-        &self,
-        held: &Held,
-        bound: Option<usize>,
-        resize: impl FnOnce(usize, bool) -> usize,
-    ) {
+    /// [`Self::give_back`] with a new capacity and bound.
+    pub(crate) fn give_back_and_resize(&self, held: &Held, capacity: usize, bound: Option<usize>) {
         let mut state = self.0.lock();
-        state.capacity = resize(state.capacity, !state.waiting.is_empty());
-        state.bound = bound;
-        state.release(held);
-        state.given_back += 1;
-        state.admit_waiters();
+        (state.capacity, state.bound) = (capacity, bound);
+        state.give_back(held);
     }
 
     /// How many requests hold a part.
@@ -217,6 +209,12 @@ impl State {
         *self.by_client.entry(flow.client).or_default() += cost;
         *self.by_file.entry(flow).or_default() += cost;
         Held { flow, cost }
+    }
+
+    fn give_back(&mut self, held: &Held) {
+        self.release(held);
+        self.given_back += 1;
+        self.admit_waiters();
     }
 
     fn release(&mut self, held: &Held) {

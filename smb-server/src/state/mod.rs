@@ -7,7 +7,7 @@ pub mod channel_sequence;
 pub mod client_table;
 pub mod connection;
 pub mod connection_table;
-mod depth_search;
+mod depth_rule;
 pub mod enumeration;
 pub(crate) mod fair_queue;
 pub(crate) mod features;

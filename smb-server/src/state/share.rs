@@ -40,7 +40,7 @@ pub struct Share {
     pub is_scaleout: bool,
     /// Its calls into the file system; None for IPC$.
     pub(crate) io: Option<Arc<ShareIo>>,
-    pub(crate) depth_search: super::queue_depth::SharedSearch,
+    pub(crate) log_writers: super::queue_depth::SharedLogWriters,
     /// One node owns it: clients on others are told to go there.
     pub is_asymmetric: bool,
     /// What follows the record at once: all that stand for the share have the same.
@@ -57,7 +57,7 @@ impl Share {
             directory: String::new(),
             kind: ShareKind::Pipe,
             io: None,
-            depth_search: Default::default(),
+            log_writers: Default::default(),
             is_ca: false,
             is_scaleout: false,
             is_asymmetric: false,

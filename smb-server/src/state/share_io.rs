@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::fair_queue::{self, FairQueue, Flow};
 use super::file_traffic::{BusyFiles, FileUse, IoCounts};
-use super::queue_depth::{QueueDepth, SharedSearch};
+use super::queue_depth::{QueueDepth, SharedLogWriters};
 use super::share_pace::SharePace;
 use super::share_traffic::{ShareTraffic, TrafficCounts};
 use super::stalled::{OpeningNames, StalledCall, Subject, SubjectCell};
@@ -50,7 +50,7 @@ const ALL_CALLS_MAX: usize = 8192;
 pub struct ShareIos {
     shares: Mutex<BTreeMap<ShareId, Arc<ShareIo>>>,
     /// By volume.
-    searches: Mutex<BTreeMap<u64, SharedSearch>>,
+    log_writers: Mutex<BTreeMap<u64, SharedLogWriters>>,
     hung: watch::Sender<BTreeMap<ShareId, Instant>>,
     budget: Arc<ThreadBudget>,
 }
@@ -67,7 +67,7 @@ impl ShareIos {
     pub fn with_calls(calls_max: usize) -> Self {
         Self {
             shares: Mutex::default(),
-            searches: Mutex::default(),
+            log_writers: Mutex::default(),
             hung: watch::Sender::default(),
             budget: Arc::new(ThreadBudget::new(calls_max)),
         }
@@ -84,9 +84,9 @@ impl ShareIos {
         )
     }
 
-    /// The search for the queue depth of a file system.
-    pub(crate) fn depth_search(&self, volume: u64) -> SharedSearch {
-        self.searches.lock().entry(volume).or_default().clone()
+    /// What is known about the log writers on a file system.
+    pub(crate) fn log_writers(&self, volume: u64) -> SharedLogWriters {
+        self.log_writers.lock().entry(volume).or_default().clone()
     }
 
     /// Forgets a share that was removed. Calls that hang in it go on hanging.

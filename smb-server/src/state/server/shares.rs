@@ -133,7 +133,7 @@ impl Server {
             directory: record.settings.path.clone(),
             kind: ShareKind::Disk(volume.names, Arc::clone(&live.features().rules)),
             io: Some(self.share_io(record)),
-            depth_search: self.config.share_ios.depth_search(volume.id),
+            log_writers: self.config.share_ios.log_writers(volume.id),
             is_ca: record.settings.ca,
             is_scaleout: record.settings.scaleout,
             is_asymmetric: record.owner.is_some(),
