@@ -330,12 +330,12 @@ impl KnownNames {
 
     /// Keeps this process's other readers and changers of a directory waiting.
     pub(super) fn alone(&self, stat: &Statx) -> MutexGuard<'_, ()> {
-        self.stripe(stat).lock()
+        self.stripe(stat.stx_ino).lock()
     }
 
     /// The same if that takes no waiting.
     pub(super) fn alone_at_once(&self, stat: &Statx) -> Option<MutexGuard<'_, ()>> {
-        self.stripe(stat).try_lock()
+        self.stripe(stat.stx_ino).try_lock()
     }
 
     /// Whether a directory has been read, however long ago.
@@ -343,22 +343,31 @@ impl KnownNames {
         self.with(self.identity(stat), |_| Some(())).is_some()
     }
 
-    fn stripe(&self, stat: &Statx) -> &Mutex<()> {
-        &self.stripes[usize::try_from(stat.stx_ino % STRIPES as u64).expect("less than STRIPES")]
+    fn stripe(&self, inode: u64) -> &Mutex<()> {
+        &self.stripes[usize::try_from(inode % STRIPES as u64).expect("less than STRIPES")]
     }
 
     /// Before this process adds or removes a name in a directory; after it, tell what was done.
     /// Dropped, it says nothing.
     pub(super) fn changing(&self, directory: &OwnedFd) -> Option<DirectoryChange<'_>> {
         let stat = statx(directory)?;
-        let alone = self.alone(&stat);
-        let identity = self.identity(&stat);
-        let is_known = self.has(&stat);
+        self.change_of(directory, &stat, Some(self.alone(&stat)))
+    }
+
+    /// `alone`: None if the caller has the directory's lock already.
+    fn change_of<'a>(
+        &'a self,
+        directory: &OwnedFd,
+        stat: &Statx,
+        alone: Option<MutexGuard<'a, ()>>,
+    ) -> Option<DirectoryChange<'a>> {
+        let identity = self.identity(stat);
+        let is_known = self.has(stat);
         // Anew: it may have changed while others were waited for.
         let before = if is_known {
             Some(Stamp::of(&statx(directory)?))
         } else {
-            self.is_remote().then(|| Stamp::of(&stat))
+            self.is_remote().then(|| Stamp::of(stat))
         };
         let is_told = before.is_some() && self.peers.is_some();
         Some(DirectoryChange {
@@ -388,10 +397,25 @@ pub(super) struct DirectoryChange<'a> {
     before: Option<Stamp>,
     /// Other nodes may ask for it.
     told: Option<RecursiveRwLockReadGuard<'static, ()>>,
-    _alone: MutexGuard<'a, ()>,
+    _alone: Option<MutexGuard<'a, ()>>,
 }
 
 impl DirectoryChange<'_> {
+    /// The change of the directory from which the new name's file comes. None: it is this
+    /// directory, or busy. Waiting for it could deadlock with a move in the other direction.
+    pub(super) fn at_source(&self, directory: &OwnedFd) -> Option<DirectoryChange<'_>> {
+        let names = self.names;
+        let stat = statx(directory).filter(|stat| names.identity(stat) != self.identity)?;
+        let alone = match std::ptr::eq(
+            names.stripe(stat.stx_ino),
+            names.stripe(self.identity.inode),
+        ) {
+            true => None,
+            false => Some(names.alone_at_once(&stat)?),
+        };
+        names.change_of(directory, &stat, alone)
+    }
+
     /// A name was added or removed: what is known of the directory goes on counting, if it counted
     /// before.
     pub(super) fn made(self, directory: &OwnedFd, added: Option<&str>) {

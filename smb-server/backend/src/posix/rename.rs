@@ -40,6 +40,10 @@ impl PosixBackend {
         let replaced = self.annex_of(&new_parent, taken.as_ref());
         let mut unspelled = None;
         let change = self.shared.names.changing(&new_parent);
+        let is_move = from.parent().as_ref().map(RelPath::as_str)
+            != to.parent().as_ref().map(RelPath::as_str);
+        let at_source =
+            (change.as_ref().filter(|_| is_move)).and_then(|it| it.at_source(&old_parent));
         match taken {
             // Only the spelling changes, or it is another name of the same file: Windows lets the
             // old name go.
@@ -68,6 +72,7 @@ impl PosixBackend {
                         AtFlags::empty(),
                     )
                     .map_err(|e| error("unlink", from.as_str(), e))?;
+                    drop(at_source);
                     drop(change);
                     return self.sync_pair(&old_parent, &new_parent, to, stability);
                 }
@@ -101,6 +106,9 @@ impl PosixBackend {
         if let Some(spelled) = unspelled {
             self.rename_to_free((&new_parent, &spelled), (&new_parent, &new_name), to)?;
         }
+        at_source
+            .into_iter()
+            .for_each(|it| it.made(&old_parent, None));
         if let Some(change) = change {
             change.made(&new_parent, Some(&new_name));
         }

@@ -346,3 +346,31 @@ fn a_listing_never_continues_in_an_earlier_read() {
         assert_eq!(known.list(&stat, stage, shared).unwrap().list.len(), 1001);
     }
 }
+
+#[test]
+fn a_file_that_leaves_a_large_directory_does_not_have_it_read_again() {
+    use crate::{Backend as _, PosixBackend, Stability};
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("large")).unwrap();
+    for number in 0..2 * NAMES_MIN {
+        std::fs::File::create(dir.path().join(format!("large/{number}.txt"))).unwrap();
+    }
+    let backend = PosixBackend::open_root(dir.path()).unwrap();
+    let (known, path) = (&backend.shared.names, |text: &str| {
+        RelPath::parse_smb(text).unwrap()
+    });
+    let large = std::fs::File::open(dir.path().join("large"))
+        .unwrap()
+        .into();
+    // On a busy machine, what is known can expire during a try.
+    let is_kept = (0..NAMES_MIN).any(|number| {
+        backend.lookup(&path("large\\missing")).unwrap_err();
+        let (from, to) = (path(&format!("large\\{number}.txt")), path("moved"));
+        let before = Stamp::of(&statx(&large).unwrap()).digest();
+        backend.rename(&from, &to, true, Stability::Cached).unwrap();
+        let after = statx(&large).unwrap();
+        Stamp::of(&after).digest() != before && known.known_spellings(&after, "missing").is_some()
+    });
+    assert!(is_kept);
+    backend.lookup(&path("large\\0.TXT")).unwrap_err();
+}
