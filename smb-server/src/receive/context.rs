@@ -34,6 +34,9 @@ const CREDIT_BYTES: u64 = 65_536;
 /// minute.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
 
+/// A handle that ends so soon after its first use needs no record of that use.
+const SHORT_LIFE: Duration = Duration::from_millis(50);
+
 /// What related requests take over from those before them.
 #[derive(Debug, Default)]
 pub(crate) struct Chain {
@@ -280,12 +283,20 @@ impl RequestContext {
     /// mistake from now on.
     // MS-SMB2 3.3.5.2.10 and the messages' own sections
     // The first use only; it is not waited for, since a replay that is answered once too often does
-    // no harm. The records hear of other handles when their CreateGuid comes again.
+    // no harm. The records hear of other handles when their CreateGuid comes again. Most handles are
+    // closed at once, and need no entry.
     fn end_replay(&self, open: &Open) {
         let was_eligible = (open.replay_eligible).swap(false, std::sync::atomic::Ordering::AcqRel);
         if was_eligible && open.is_persistent {
-            let (server, open) = (Arc::clone(&self.server), open.open_id);
+            let (server, ended, open) =
+                (Arc::clone(&self.server), open.ended.clone(), open.open_id);
             tokio::spawn(async move {
+                if tokio::time::timeout(SHORT_LIFE, ended.cancelled())
+                    .await
+                    .is_ok()
+                {
+                    return;
+                }
                 let command = persistence_model::Command::EndReplay {
                     open,
                     by: server.store.incarnation(),
