@@ -5,6 +5,9 @@ use crate::id::{FileKey, LogTime, NodeId, ShareId};
 use crate::state::State;
 use crate::upgrade::level;
 
+/// The ranges that a node may take together when it opens existing files.
+const RANGES_OF_BLOCK: u64 = 16;
+
 /// What a local decision needs.
 struct Needs {
     share: ShareId,
@@ -44,11 +47,39 @@ impl State {
                 // That of the file is not free while several nodes use it.
                 let own = Some(file).filter(is_free)?;
                 let range = Some(file.range()).filter(is_free);
+                if range.is_some() && matches!(command, Command::OpenFile(_)) {
+                    keys.extend(self.ranges_beside(file, node, is_free));
+                }
                 keys.push(range.or(needs.is_worth_own.then_some(own))?);
             }
             Some(keys)
         };
         lacking().unwrap_or_default()
+    }
+
+    /// The other ranges in a file's block, if the node holds two there and all others are free. A
+    /// client opens the files of a large folder in any order, and would pay an entry for most opens.
+    fn ranges_beside(
+        &self,
+        file: FileKey,
+        node: NodeId,
+        is_free: impl Fn(&FileKey) -> bool,
+    ) -> Vec<FileKey> {
+        let first = file.inode - file.inode % (RANGES_OF_BLOCK * FileKey::RANGE_INODES);
+        let block = (0..RANGES_OF_BLOCK).map(|number| {
+            let inode = first + number * FileKey::RANGE_INODES;
+            FileKey { inode, ..file }.range()
+        });
+        let (free, taken): (Vec<_>, Vec<_>) =
+            (block.filter(|range| *range != file.range())).partition(is_free);
+        let is_own = |range: &FileKey| {
+            self.holder_of_range(*range)
+                .is_some_and(|it| it.node == node)
+        };
+        match taken.len() >= 2 && taken.iter().all(is_own) {
+            true => free,
+            false => Vec::new(),
+        }
     }
 
     /// None: the log decides the command anyway.

@@ -25,6 +25,10 @@ impl State {
             .filter(|_| self.level() >= level::COVERED)
     }
 
+    pub(crate) fn holder_of_range(&self, range: FileKey) -> Option<Holder> {
+        self.narrowest_holder(Some(range)).map(|(_, holder)| holder)
+    }
+
     /// The holder by the key's own delegation, or else by that of its range, or of all files.
     fn narrowest_holder(&self, key: Option<FileKey>) -> Option<(Grip, Holder)> {
         if self.delegations.is_empty() {
