@@ -34,6 +34,10 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::Cache => 126,
         Bug::ReplayWaits => 148,
         Bug::AssumeDead => 309,
+        Bug::UnflushedConsent => 1,
+        Bug::UnflushedReturn => 1,
+        Bug::UnflushedCommand => 1,
+        Bug::WrongFolder => 1,
     }
 }
 
@@ -107,7 +111,7 @@ const NOT_OF_CLIENTS: &str = "ClusterInit NodeJoin NodeEnd NodeDrain NodeRemove 
     UserRemove UserUnlock GroupAdd GroupChange GroupRemove GroupMember TokenAdd TokenUse \
     AdminTokenAdd AdminTokenRemove SessionClose OpenClose ClientBlock ClientUnblock ClusterSet \
     DomainSet LogonFailed LogonSucceeded SetOpenClass ClusterKeyCreate ClusterOptionSet \
-    Keytab Incident Storage Journal InFolder";
+    Keytab Incident Storage Journal InFolder FlushWithSequences";
 /// Commands that need a file system that hangs, a local program, or a client that hangs or loses
 /// its last channel at the moment of a break: the tests of `smb-server` cause them.
 const NOT_SIMULATED: &str = "ReclaimWaits BreakUndeliverable Freshness";

@@ -60,7 +60,7 @@ async fn mark(cluster: &Cluster, via: u64, name: &str) {
 }
 
 /// Locks and unlocks until told to stop; whatever goes wrong meanwhile. Says how often a lock was
-/// granted.
+/// granted. The log decides, and tells of, every lock of a persistent open.
 fn churn(
     store: Store,
     at: At,
@@ -70,7 +70,6 @@ fn churn(
     tokio::spawn(async move {
         let mut granted = 0;
         while !stop.is_cancelled() {
-            // A numbered request is decided by the log, which tells of it.
             let number = u8::try_from(granted % 16).unwrap();
             let numbered = Command::Lock {
                 open,
@@ -105,7 +104,7 @@ fn churn(
 async fn a_watcher_goes_on_at_another_node_when_its_own_dies() {
     let mut cluster = Cluster::new(3, ClusterOptions::default()).await;
     let at = cluster.session(1, 3).await;
-    let open = cluster.opened(request(at)).await.open;
+    let open = cluster.opened(persistent(at, 60_000)).await.open;
     let stop = CancellationToken::new();
     let churning = churn(cluster.store(3).clone(), at, open, stop.clone());
     // Node 3 stays, and tells in the end what there was to see.

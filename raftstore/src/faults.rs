@@ -122,6 +122,15 @@ points! {
     /// A node is asked for files about which it decides by itself. A loss here consents and goes on
     /// deciding: a bug on purpose, which no fault plan may draw.
     DelegationBeforeEnd = "delegation.before_end",
+    /// A node is about to put its own decisions into the log, because another node wants their
+    /// subject. A loss here, and at the next three points, leaves them out: a bug on purpose.
+    FlushForConsent = "flush.for_consent",
+    /// A node is about to log its own decisions, because it returns its right to make them.
+    FlushForReturn = "flush.for_return",
+    /// A node is about to log its own decisions, because a command must see them.
+    FlushForCommand = "flush.for_command",
+    /// A node is about to log its own decisions, because they have lasted long enough.
+    FlushForAge = "flush.for_age",
 }
 
 impl fmt::Display for Point {

@@ -115,11 +115,19 @@ pub enum Bug {
     JournalSize,
     /// A silent node without a fence is taken to have stopped writing
     AssumeDead,
+    /// A node consents to the end of a delegation without recording its local opens
+    UnflushedConsent,
+    /// A node returns a delegation without recording its local opens
+    UnflushedReturn,
+    /// A node's command goes to the log before the local opens that it must see
+    UnflushedCommand,
+    /// A node gives names in every folder under the delegation of one folder
+    WrongFolder,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 23] = [
         Self::Barrier,
         Self::Break,
         Self::Reclaim,
@@ -139,7 +147,24 @@ impl Bug {
         Self::JournalRelease,
         Self::JournalSize,
         Self::AssumeDead,
+        Self::UnflushedConsent,
+        Self::UnflushedReturn,
+        Self::UnflushedCommand,
+        Self::WrongFolder,
     ];
+
+    /// The point at which a loss is this bug.
+    const fn point(self) -> Option<raftstore::Point> {
+        use raftstore::Point;
+        match self {
+            Self::Barrier => Some(Point::BarrierBeforeWait),
+            Self::Consent => Some(Point::DelegationBeforeEnd),
+            Self::UnflushedConsent => Some(Point::FlushForConsent),
+            Self::UnflushedReturn => Some(Point::FlushForReturn),
+            Self::UnflushedCommand => Some(Point::FlushForCommand),
+            _ => None,
+        }
+    }
 
     /// The program that can show it.
     #[must_use]

@@ -498,10 +498,16 @@ impl Plan {
                 Deed::ClockJump(self.millis(10, 60_000))
             }
             (Point::RequestBeforeSend, 0) => Deed::Twice,
-            // A loss there is a bug on purpose: see `Bug::Barrier`, `Bug::Consent`.
-            (Point::BarrierBeforeWait | Point::DelegationBeforeEnd, _) => {
-                Deed::Delay(self.millis(1, 300))
-            }
+            // A loss there is a bug on purpose: see `Bug::point`.
+            (
+                Point::BarrierBeforeWait
+                | Point::DelegationBeforeEnd
+                | Point::FlushForConsent
+                | Point::FlushForReturn
+                | Point::FlushForCommand
+                | Point::FlushForAge,
+                _,
+            ) => Deed::Delay(self.millis(1, 300)),
             (_, 0..2) => Deed::Lose,
             (_, 2) => Deed::Delay(self.millis(1, 1500)),
             _ => Deed::Delay(self.millis(1, 50)),

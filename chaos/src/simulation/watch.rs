@@ -188,12 +188,7 @@ impl Watcher for Watch {
         if self.shared.with(|world| world.host(node).run.is_none()) {
             return Reaction::End;
         }
-        let is_planted = match self.bug {
-            Some(Bug::Barrier) => point == Point::BarrierBeforeWait,
-            Some(Bug::Consent) => point == Point::DelegationBeforeEnd,
-            _ => false,
-        };
-        if is_planted {
+        if self.bug.and_then(Bug::point) == Some(point) {
             return Reaction::Lose;
         }
         let deed = {

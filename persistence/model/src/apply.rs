@@ -286,7 +286,10 @@ impl State {
                 let granted = delegation::apply::Granted { opens, files };
                 delegation::apply::bring(self, fx, (*node, *incarnation), &granted, back)
             }
-            Command::Flush(flush) => delegation::apply::flush(self, fx, flush),
+            Command::Flush(flush) => delegation::apply::flush(self, fx, flush, &[]),
+            Command::FlushWithSequences(flush, sequences) => {
+                delegation::apply::flush(self, fx, flush, sequences)
+            }
             Command::Address(change) => command::address::apply(self, fx, change),
             Command::Snapshot(share, change) => command::snapshot::apply(self, fx, *share, change),
             Command::Shadow(set, step) => command::shadow::apply(self, fx, *set, step),

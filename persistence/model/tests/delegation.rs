@@ -382,6 +382,54 @@ fn a_local_lock_excludes_this_nodes_clients_and_is_in_no_record_until_it_is_brou
 }
 
 #[test]
+fn a_local_lock_is_taken_once_for_its_sequence_number_also_across_a_flush() {
+    let mut w = World::new();
+    let at = w.session(1, 1);
+    let open = w
+        .opened(request(at).access(RW_ACCESS, ShareAccess::ALL))
+        .open;
+    delegated(&mut w, &[Some(file(10))]);
+    let numbered = |mut command: Command, number| {
+        if let Command::Lock { sequence, .. } | Command::Unlock { sequence, .. } = &mut command {
+            *sequence = Some(LockSequence { index: 1, number });
+        }
+        command
+    };
+    let lock = |number| numbered(locked(open, 0, true), number);
+    let unlock = |number| numbered(freed(open, 0), number);
+    assert_eq!(w.run(lock(1)), Outcome::LockGranted);
+    assert_eq!(w.locally(&lock(1), true), Some(Outcome::LockAlreadyDone));
+    assert_eq!(w.run(unlock(2)), Outcome::Done);
+    w.state.take_changes();
+
+    // The record still has the number 2, which comes again.
+    for (command, first) in [
+        (lock(3), Outcome::LockGranted),
+        (unlock(4), Outcome::Done),
+        (lock(2), Outcome::LockGranted),
+        (unlock(5), Outcome::Done),
+    ] {
+        assert_eq!(w.locally(&command, true), Some(first));
+        assert_eq!(w.locally(&command, true), Some(Outcome::LockAlreadyDone));
+    }
+    assert_eq!(w.state.take_changes(), []);
+    assert_eq!(w.state.local_files_met_by(&unlock(5)), [file(10)]);
+
+    let [flush] = &w.flush(&[file(10)])[..] else {
+        panic!("one entry has it all");
+    };
+    assert!(!w.state.has_local_records());
+    assert_eq!(w.run(unlock(5)), Outcome::LockAlreadyDone);
+    assert_eq!(w.run(lock(2)), Outcome::LockGranted);
+    assert_eq!(w.run(flush.clone()), Outcome::Done);
+    assert_eq!(w.run(lock(2)), Outcome::LockAlreadyDone, "a late duplicate");
+
+    assert!(upgrade::encode_at(8, flush).is_err());
+    let bytes = hex::encode(codec::encode_command(flush)) + "\n";
+    assert_eq!(compare("lock-sequences.hex", &bytes), bytes);
+}
+
+#[test]
 fn what_outlives_its_client_or_is_open_elsewhere_has_its_locks_in_the_records() {
     let mut w = World::new();
     let at = w.session(1, 1);

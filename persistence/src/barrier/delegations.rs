@@ -116,7 +116,12 @@ async fn tend(proposer: &Arc<Proposer>) -> bool {
         lasting.map(|(file, _)| file).collect()
     };
     if let Err(error) = proposer
-        .flush(WithLocks::No, lasting, Instant::now() + OWN_MAX)
+        .flush(
+            Point::FlushForAge,
+            WithLocks::No,
+            lasting,
+            Instant::now() + OWN_MAX,
+        )
         .await
     {
         tracing::debug!(%error, "opens that last are known to this node alone");
@@ -127,7 +132,12 @@ async fn tend(proposer: &Arc<Proposer>) -> bool {
         state.locked_files(LogTime(until))
     };
     if let Err(error) = proposer
-        .flush(WithLocks::Yes, locked, Instant::now() + OWN_MAX)
+        .flush(
+            Point::FlushForAge,
+            WithLocks::Yes,
+            locked,
+            Instant::now() + OWN_MAX,
+        )
         .await
     {
         tracing::debug!(%error, "locks that last are known to this node alone");
@@ -150,7 +160,11 @@ async fn ask_for_more(proposer: &Proposer) {
         let is_free = |file: &Option<FileKey>| {
             state.delegates() && state.may_be_delegated(now, *file, node.id)
         };
-        let files: Vec<Option<FileKey>> = if is_free(&None) && may_hold_all(node, state) {
+        // A node also wakes up when it has loaded its state. Without a client, it would only keep
+        // all files from the node that gets the first one.
+        let has_client = state.sessions_of_node(node.id).next().is_some();
+        let wants_all = has_client && is_free(&None) && may_hold_all(node, state);
+        let files: Vec<Option<FileKey>> = if wants_all {
             vec![None]
         } else {
             wanted
@@ -192,7 +206,12 @@ async fn give_back(proposer: &Arc<Proposer>, grips: &[Grip]) {
         };
         let given_back = async {
             proposer
-                .flush(WithLocks::Yes, covered, Instant::now() + OWN_MAX)
+                .flush(
+                    Point::FlushForReturn,
+                    WithLocks::Yes,
+                    covered,
+                    Instant::now() + OWN_MAX,
+                )
                 .await?;
             proposer.propose(Entry::Plain(command), OWN_MAX).await
         };
@@ -246,18 +265,14 @@ impl Proposer {
             } else {
                 WithLocks::No
             };
-            self.flush(locks, |state| state.local_files_met_by(&command), deadline)
+            let met = |state: &State| state.local_files_met_by(&command);
+            self.flush(Point::FlushForCommand, locks, met, deadline)
                 .await?;
             let moved = match &command {
                 Command::RenameIntent { open, by, .. } => Some((*open, *by)),
                 _ => None,
             };
-            if let Command::Lock {
-                open,
-                sequence: None,
-                ..
-            } = command
-            {
+            if let Command::Lock { open, .. } = command {
                 self.note_locked(open);
             }
             let command = match folder.filter(|_| self.node.with_state(State::blocks_files)) {
@@ -366,7 +381,12 @@ impl Proposer {
         which: impl Fn(&State) -> Vec<FileKey>,
     ) -> Answer {
         match self
-            .flush(WithLocks::Yes, which, Instant::now() + ASK_TRY)
+            .flush(
+                Point::FlushForConsent,
+                WithLocks::Yes,
+                which,
+                Instant::now() + ASK_TRY,
+            )
             .await
         {
             Ok(()) => Answer::Done,
@@ -489,7 +509,8 @@ impl Proposer {
     /// Returns when the local opens of every node are in this node's records.
     async fn bring_everywhere(self: &Arc<Self>, deadline: Instant) -> Result<(), StoreError> {
         let all = |state: &State| state.local_files().into_iter().map(|(f, _)| f).collect();
-        self.flush(WithLocks::No, all, deadline).await?;
+        self.flush(Point::FlushForCommand, WithLocks::No, all, deadline)
+            .await?;
         let others = self
             .node
             .with_state(|state| state.other_holders(self.node.id));

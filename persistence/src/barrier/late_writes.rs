@@ -13,6 +13,7 @@ use persistence_model::{
     Command, FenceCommand, FileKey, Grip, Holder, Incarnation, LATE_WRITERS_AT_ONCE, LateWriter,
     LocalChange, Outcome, RequestedDurability, ShareId, State, WithLocks,
 };
+use raftstore::Point;
 use tokio::time::{Instant, sleep};
 
 use super::propose::Proposer;
@@ -248,7 +249,8 @@ async fn settle(proposer: &Arc<Proposer>, by: Incarnation) -> Result<(), StoreEr
         true => state.local_files().into_iter().map(|it| it.0).collect(),
         false => writers.iter().map(|it| it.file).collect(),
     };
-    (proposer.flush(WithLocks::No, files, Instant::now() + PROPOSE_MAX)).await?;
+    let until = Instant::now() + PROPOSE_MAX;
+    (proposer.flush(Point::FlushForAge, WithLocks::No, files, until)).await?;
     node.raft.read_barrier(PROPOSE_MAX).await?;
     let inflight = &node.replica.inflight;
     let earlier = inflight.accesses();

@@ -185,7 +185,7 @@ impl Proposer {
         match outcome {
             Outcome::Opened(_) => _ = self.local.opened.fetch_add(1, Ordering::Relaxed),
             // I/O that was admitted a moment before the lock has to end before the answer.
-            Outcome::LockGranted => {
+            Outcome::LockGranted | Outcome::LockAlreadyDone => {
                 let drained = replica.inflight.drained_before_now(&files);
                 tokio::time::timeout_at(deadline, drained)
                     .await

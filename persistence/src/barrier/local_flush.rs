@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use persistence_model::{FileKey, Outcome, Rejection, State, WithLocks};
+use raftstore::{Passed, Point};
 use tokio::time::Instant;
 
 use super::propose::Proposer;
@@ -17,8 +18,10 @@ const FLUSH_PAUSE: Duration = Duration::from_millis(50);
 
 impl Proposer {
     /// Flushes the local opens of some files. A flush that has begun continues after `deadline`.
+    /// `reason` is the point at which tests can disturb it.
     pub(super) async fn flush(
         self: &Arc<Self>,
+        reason: Point,
         with_locks: WithLocks,
         which: impl Fn(&State) -> Vec<FileKey>,
         deadline: Instant,
@@ -37,7 +40,9 @@ impl Proposer {
             files.dedup();
             files
         };
-        if self.node.with_state(in_use).is_empty() {
+        if self.node.with_state(in_use).is_empty()
+            || self.node.config.faults.reach(self.node.id.0, reason).await == Passed::Lost
+        {
             return Ok(());
         }
         let turn = self.local.turn.clone().lock_owned();

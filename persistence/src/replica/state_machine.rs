@@ -238,12 +238,8 @@ impl StateMachine {
     ) {
         let mut unconfirmed = self.unconfirmed.lock();
         // A flush changes a file only if it ends a local open whose session is gone.
-        let flusher = match command {
-            Command::Flush(flush) if flush.node != self.node && !events.is_empty() => {
-                Some(flush.node)
-            }
-            _ => None,
-        };
+        let flush = command.flush().filter(|_| !events.is_empty());
+        let flusher = flush.map(|it| it.node).filter(|node| *node != self.node);
         // `interested` lacks the proposer, which may have taken an open from its own client.
         let taken = events.iter().filter_map(|event| match **event {
             Event::OpenTaken { node, .. } if node != self.node => Some(node),

@@ -41,9 +41,13 @@ impl Store for Records {
 
     fn propose_in(
         &self,
-        folder: Option<FileKey>,
+        mut folder: Option<FileKey>,
         mut command: Command,
     ) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+        if let (Some(Bug::WrongFolder), Some(folder)) = (self.bug, &mut folder) {
+            // No file has such an inode number.
+            folder.inode = self.node().0 << 32;
+        }
         if let Some(bug) = self.bug {
             super::plants::spoil(bug, &mut command);
             let answer = |state: &State| super::plants::answer(bug, &command, state);

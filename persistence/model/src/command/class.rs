@@ -220,7 +220,7 @@ impl Command {
             Self::BringOpens { opens, .. } => {
                 opens.iter().map(|o| o.class).max().unwrap_or_default()
             }
-            Self::Flush(flush) => {
+            Self::Flush(flush) | Self::FlushWithSequences(flush, _) => {
                 let locked = flush.locks.iter().map(|(open, _)| of_open(open));
                 let opens = flush.opens.iter().map(|o| o.class);
                 opens.chain(locked).max().unwrap_or_default()

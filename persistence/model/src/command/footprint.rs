@@ -266,6 +266,7 @@ impl Command {
             | Self::Delegate { .. }
             | Self::BringOpens { .. }
             | Self::Flush(_)
+            | Self::FlushWithSequences(..)
             | Self::NodeRemove { .. }
             | Self::SessionOpen {
                 previous_session: None,

@@ -23,6 +23,7 @@ impl Command {
             Self::Delegate { .. } | Self::BringOpens { .. } => level::DELEGATIONS,
             Self::Consented { command, .. } => command.format().max(level::DELEGATIONS),
             Self::InFolder(_, command) => command.format().max(level::BLOCKED_FILES),
+            Self::FlushWithSequences(..) => level::LOCAL_LOCK_SEQUENCES,
             Self::Address(change) => of_address(change),
             Self::Snapshot(_, change) => of_snapshot(change),
             Self::Shadow(_, step) => of_shadow_copy(step),

@@ -117,10 +117,10 @@ fn check_sequence(
     let Some(s) = sequence.filter(|s| (1..=SEQUENCE_INDEX_MAX).contains(&s.index)) else {
         return Ok(None);
     };
-    match state.open(id).and_then(|o| o.lock_sequences.get(s.index)) {
+    match state.lock_sequences(id).and_then(|it| it.get(s.index)) {
         Some(number) if number == s.number => Err(Outcome::LockAlreadyDone),
         Some(_) => {
-            state.edit_open(id, |o| o.lock_sequences.remove(s.index));
+            state.edit_lock_sequences(id, |it| it.remove(s.index));
             Ok(Some(s))
         }
         None => Ok(Some(s)),
@@ -129,6 +129,6 @@ fn check_sequence(
 
 fn store_sequence(state: &mut State, id: OpenId, sequence: Option<LockSequence>) {
     if let Some(s) = sequence {
-        state.edit_open(id, |o| o.lock_sequences.insert(s.index, s.number));
+        state.edit_lock_sequences(id, |it| it.insert(s.index, s.number));
     }
 }

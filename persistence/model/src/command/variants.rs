@@ -553,4 +553,6 @@ pub enum Command {
     /// A command with the directory of the name that it gives, or of the only name of the file that
     /// it opens. A consent goes around it. → as the command
     InFolder(FileKey, Box<Command>),
+    /// `Flush`, with the whole LockSequenceArray of some opens in its list of locks. → as `Flush`
+    FlushWithSequences(Box<Flush>, Vec<(OpenId, crate::record::LockSequences)>),
 }

@@ -338,7 +338,7 @@ impl Story {
         }
         let files = golden!("commands" "addresses" "cached-writes" "configure" "delegations" "fence"
             "admin-tokens" "flush" "options" "own-records" "share-definitions" "snapshots" "volumes"
-            "blocked-files" "freshness" "share-servers" "in-folder");
+            "blocked-files" "freshness" "share-servers" "in-folder" "lock-sequences");
         for word in files.iter().flat_map(|it| it.split_whitespace()) {
             let command = codec::decode_command(&hex::decode(word).unwrap_or_default());
             if let Some(command) = command.ok().filter(|it| !own.contains(&name_of(it))) {

@@ -8,7 +8,7 @@ use crate::effects::{CommandResult, Effects, live};
 use crate::event::Event;
 use crate::id::{FileKey, Incarnation, NodeId, OpenId};
 use crate::outcome::Outcome;
-use crate::record::{FileState, FlushMark, Grip, Open};
+use crate::record::{FileState, FlushMark, Grip, LockSequences, Open};
 use crate::state::State;
 
 /// Gives a node those of the files that are free; None stands for all files.
@@ -33,7 +33,12 @@ pub(crate) struct Granted<'a> {
 }
 
 /// Records local opens and locks as they were granted, once.
-pub(crate) fn flush(state: &mut State, fx: &mut Effects, flush: &Flush) -> CommandResult {
+pub(crate) fn flush(
+    state: &mut State,
+    fx: &mut Effects,
+    flush: &Flush,
+    sequences: &[(OpenId, LockSequences)],
+) -> CommandResult {
     let Flush {
         node,
         incarnation,
@@ -60,6 +65,11 @@ pub(crate) fn flush(state: &mut State, fx: &mut Effects, flush: &Flush) -> Comma
         let open = state.open(*id).filter(|open| open.is_owned_by(incarnation));
         if open.is_some() {
             state.add_locks(*id, locks);
+        }
+    }
+    for (id, sequences) in sequences {
+        if (state.open(*id)).is_some_and(|open| open.is_owned_by(incarnation)) {
+            state.edit_open(*id, |open| open.lock_sequences = sequences.clone());
         }
     }
     Ok(Outcome::Done)

@@ -20,6 +20,17 @@ pub enum WithLocks {
     Yes,
 }
 
+impl Command {
+    /// The local opens and locks that the command records.
+    #[must_use]
+    pub fn flush(&self) -> Option<&Flush> {
+        match self {
+            Self::Flush(flush) | Self::FlushWithSequences(flush, _) => Some(flush),
+            _ => None,
+        }
+    }
+}
+
 /// The bytes that a flush has so far.
 #[derive(Default)]
 struct Budget(usize);
@@ -44,6 +55,7 @@ impl State {
         with_locks: WithLocks,
     ) -> Option<Command> {
         let (mut flush, mut budget) = (Flush::default(), Budget::default());
+        let mut sequences = Vec::new();
         'files: while let Some(&file) = files.last() {
             let records = self.local_records(&[file]);
             if !records.opens.is_empty() && !budget.takes(&(&records.opens, &records.files)) {
@@ -56,9 +68,11 @@ impl State {
                 .filter(|_| with_locks == WithLocks::Yes)
             {
                 let locks = (open, locks.iter().copied().collect());
-                if !budget.takes(&locks) {
+                let of_open = self.local_lock_sequences(open).map(|it| (open, it.clone()));
+                if !budget.takes(&(&locks, &of_open)) {
                     break 'files;
                 }
+                sequences.extend(of_open);
                 flush.locks.push(locks);
             }
             files.pop();
@@ -70,11 +84,15 @@ impl State {
             flush.opens.iter().map(|open| open.id).collect(),
             flush.locks.iter().map(|(open, _)| *open).collect(),
         );
-        Some(Command::Flush(Box::new(Flush {
+        let flush = Box::new(Flush {
             node,
             incarnation,
             sequence,
             ..flush
-        })))
+        });
+        Some(match sequences.is_empty() {
+            true => Command::Flush(flush),
+            false => Command::FlushWithSequences(flush, sequences),
+        })
     }
 }

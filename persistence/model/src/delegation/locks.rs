@@ -8,6 +8,7 @@ use crate::id::{Incarnation, LogTime, OpenId};
 use crate::outcome::Outcome;
 use crate::record::{Open, OpenState, lock_page::LockPages};
 use crate::state::State;
+use crate::upgrade::level;
 
 /// An open with more local locks has them recorded.
 const LOCAL_LOCKS_MAX: usize = 1024;
@@ -20,14 +21,15 @@ impl State {
         command: &Command,
         permit: Permit<'_>,
     ) -> Option<Outcome> {
+        let keeps_sequences = self.level() >= level::LOCAL_LOCK_SEQUENCES;
         match *command {
             Command::Lock {
                 open,
                 ref elements,
                 fail_immediately,
-                sequence: None,
+                sequence,
                 by,
-            } => {
+            } if sequence.is_none() || keeps_sequences => {
                 // Its locks split and merge with those that the log has.
                 if self.open(open)?.is_posix() {
                     return None;
@@ -38,7 +40,7 @@ impl State {
                     return None;
                 }
                 let outcome = self.apply_locally(now, |state, fx| {
-                    lock::lock(state, fx, open, elements, fail_immediately, None, by)
+                    lock::lock(state, fx, open, elements, fail_immediately, sequence, by)
                 });
                 // Only the log wakes a request that waits.
                 (!matches!(outcome, Outcome::LockConflict { .. })).then_some(outcome)
@@ -46,9 +48,9 @@ impl State {
             Command::Unlock {
                 open,
                 ref ranges,
-                sequence: None,
+                sequence,
                 by,
-            } => {
+            } if sequence.is_none() || keeps_sequences => {
                 self.local_locks_of(open)?;
                 if ranges
                     .iter()
@@ -57,7 +59,7 @@ impl State {
                     return None;
                 }
                 Some(self.apply_locally(now, |state, fx| {
-                    lock::unlock(state, fx, open, ranges, None, by)
+                    lock::unlock(state, fx, open, ranges, sequence, by)
                 }))
             }
             _ => None,

@@ -217,7 +217,8 @@ impl Command {
             | Self::ShareOptionSet(..)
             | Self::ClusterOptionSet(..)
             | Self::ClusterKeyCreate(_)
-            | Self::Flush(..) => LOG,
+            | Self::Flush(..)
+            | Self::FlushWithSequences(..) => LOG,
         }
     }
 }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::State;
 use crate::id::{FileKey, Incarnation, LogTime, NodeId, OpenId};
 use crate::record::lock_page::LockPages;
-use crate::record::{ByteRangeLock, FileState, Open};
+use crate::record::{ByteRangeLock, FileState, LockSequences, Open};
 
 /// The locks of closed opens are not searched for among fewer entries.
 const LOCKED_OPENS_FEW: usize = 64;
@@ -46,6 +46,8 @@ struct LocalLocks {
     /// When the open got the first of them.
     since: LogTime,
     locks: LockPages,
+    /// Replaces the LockSequenceArray in the open's record.
+    sequences: Option<LockSequences>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -311,7 +313,7 @@ impl State {
         Some((self.opens.get(&open)?.file?, open))
     }
 
-    /// Whether a file has local locks.
+    /// Whether a file has local locks, or local lock sequences.
     #[must_use]
     pub fn is_locked_here(&self, file: FileKey) -> bool {
         self.locks_here(file.unnamed()).next().is_some()
@@ -329,20 +331,41 @@ impl State {
         files
     }
 
+    /// The LockSequenceArray of an open, if a local decision has changed it.
+    pub(crate) fn local_lock_sequences(&self, open: OpenId) -> Option<&LockSequences> {
+        let held = self.local.locks.get(&self.lock_key(open)?)?;
+        held.sequences.as_ref().filter(|_| !self.local.hidden)
+    }
+
+    pub(super) fn set_local_lock_sequences(
+        &mut self,
+        now: LogTime,
+        open: OpenId,
+        sequences: LockSequences,
+    ) {
+        if let Some(held) = self.local_locks_mut(now, open) {
+            held.sequences = Some(sequences);
+        }
+    }
+
     pub(super) fn add_local_locks(&mut self, now: LogTime, open: OpenId, new: &[ByteRangeLock]) {
-        let Some(key) = self.lock_key(open) else {
-            return;
-        };
+        if let Some(held) = self.local_locks_mut(now, open) {
+            for lock in new {
+                held.locks.insert(*lock);
+            }
+        }
+    }
+
+    fn local_locks_mut(&mut self, now: LogTime, open: OpenId) -> Option<&mut LocalLocks> {
+        let key = self.lock_key(open)?;
         if self.local.locks.len() >= self.local.locks_pruned_at {
             self.prune_local_locks();
         }
-        let held = self.local.locks.entry(key).or_insert_with(|| LocalLocks {
+        Some(self.local.locks.entry(key).or_insert_with(|| LocalLocks {
             since: now,
             locks: LockPages::new(open),
-        });
-        for lock in new {
-            held.locks.insert(*lock);
-        }
+            sequences: None,
+        }))
     }
 
     /// False: the open has no such local lock.
@@ -354,7 +377,7 @@ impl State {
             return false;
         };
         let was_held = held.locks.remove(lock).is_some();
-        if held.locks.is_empty() {
+        if held.locks.is_empty() && held.sequences.is_none() {
             self.local.locks.remove(&key);
         }
         was_held

@@ -4,7 +4,7 @@
 use super::{RecordKey, State};
 use crate::id::OpenId;
 use crate::record::lock_page::{LockPages, Which};
-use crate::record::{ByteRangeLock, LockPage};
+use crate::record::{ByteRangeLock, LockPage, LockSequences};
 use crate::upgrade::level;
 
 /// Locks in the record of an open. Most programs hold fewer.
@@ -102,6 +102,25 @@ impl State {
                 .lock_pages
                 .get(&open)
                 .is_some_and(|pages| pages.meets(offset, length, which))
+    }
+
+    /// The LockSequenceArray of an open.
+    pub(crate) fn lock_sequences(&self, open: OpenId) -> Option<&LockSequences> {
+        (self.local_lock_sequences(open)).or_else(|| Some(&self.open(open)?.lock_sequences))
+    }
+
+    pub(crate) fn edit_lock_sequences(
+        &mut self,
+        open: OpenId,
+        edit: impl FnOnce(&mut LockSequences),
+    ) {
+        let Some(now) = self.local.deciding else {
+            self.edit_open(open, |open| edit(&mut open.lock_sequences));
+            return;
+        };
+        let mut sequences = self.lock_sequences(open).cloned().unwrap_or_default();
+        edit(&mut sequences);
+        self.set_local_lock_sequences(now, open, sequences);
     }
 
     /// Gives an open more locks.
