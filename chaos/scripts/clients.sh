@@ -28,7 +28,8 @@ export HOLDFAST_CONFIG=$work/node.toml
 {
   echo '[global]'
   for directory in 'private dir' {lock,state,cache,pid}' directory' 'ncalrpc dir'; do echo "$directory = $work/samba"; done
-  printf '%s\n' 'smb ports = 4450' 'load printers = no' 'vfs objects = acl_xattr streams_xattr' '[data]' "path = $work/smbd" 'read only = no'
+  printf '%s\n' 'smb ports = 4450' 'load printers = no' 'vfs objects = acl_xattr streams_xattr' '[data]' "path = $work/smbd" 'read only = no' \
+    '[synchronous]' 'copy = data' 'aio write size = 0'
 } >"$work/smb.conf"
 mkdir "$work/samba"
 printf '%s\n' "$password" "$password" | smbpasswd -c "$work/smb.conf" -s -a nobody >/dev/null
@@ -50,6 +51,13 @@ opens() {
     awk '{gsub(/[^0-9]/, ""); last = $0} END {print last; exit !NR}'
 }
 
+# Encrypted WRITEs per second, four in progress. smbd's share has synchronous I/O: PORT BYTES
+writes() {
+  smbtorture "//127.0.0.1/$([ "$1" = 445 ] && echo data || echo synchronous)" -p "$1" -U "nobody%$password" --client-protection=encrypt \
+    --option=torture:nprocs=1 --option=torture:qdepth=4 --option="torture:io_size=$2" --option=torture:timelimit=2 smb2.bench.write 2>&1 |
+    tr '\r' '\n' | sed -n 's/.*num\/s=\([0-9,]*\).*/\1/p' | awk '{gsub(/,/, ""); last = $0} END {print last; exit !NR}'
+}
+
 median() { sort -n "$1" | awk '{all[NR] = $1} END {print all[int((NR + 1) / 2)]}'; }
 
 compare() { # NAME FUNCTION ARGUMENTS...
@@ -68,3 +76,5 @@ compare 'download, MiB/s, AES-GMAC' download sign AES-128-GMAC
 compare 'download, MiB/s, encrypted' download encrypt AES-128-CMAC
 compare 'opens per second, 1 connection' opens 1
 compare 'opens per second, 4 connections' opens 4
+compare 'encrypted WRITEs of 64 KiB per second' writes 65536
+compare 'encrypted WRITEs of 1 MiB per second' writes 1048576

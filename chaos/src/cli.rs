@@ -345,7 +345,8 @@ pub struct BenchArgs {
     /// Rounds of a row; default: 3, quick 1
     #[arg(long)]
     pub rounds: Option<usize>,
-    /// Only rows with this in their name, such as "plain READ 64 KiB"; jobs take several texts, separated by |
+    /// Only rows with this in their name, such as "plain READ 64 KiB"; jobs, everyday, breadth
+    /// and neighbours take several texts, separated by |
     #[arg(long, value_name = "TEXT")]
     pub row: Option<String>,
     /// Another build of the program, measured in turns with the first where only requests count
@@ -376,9 +377,12 @@ pub struct BenchArgs {
     /// A file with the user there: one line of NAME:PASSWORD
     #[arg(long, value_name = "FILE")]
     pub peer_user_file: Option<PathBuf>,
-    /// For the section everyday: the directory of that share, which Samba on this machine serves
+    /// For the sections everyday and breadth: the directory of that share, which Samba on this machine serves
     #[arg(long, value_name = "DIR", requires = "peer")]
     pub peer_directory: Option<PathBuf>,
+    /// For the same sections: another node of that cluster
+    #[arg(long, value_name = "HOST:PORT", requires = "peer_directory")]
+    pub second_peer: Option<SocketAddr>,
 }
 
 /// `storm`.

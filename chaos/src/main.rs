@@ -241,6 +241,7 @@ async fn run_bench(args: BenchArgs) -> anyhow::Result<bool> {
         delay: (args.delay_on).zip(args.delay_ms.map(std::time::Duration::from_millis)),
         peer,
         peer_directory: args.peer_directory,
+        second_peer: args.second_peer,
         sections,
         printer: Printer { json: args.json },
     })

@@ -11,7 +11,7 @@ use crate::cluster::{CA_SHARE, Cluster, ClusterOptions, PLAIN_SHARE, Storage};
 /// The name of our continuously available share in the rows.
 pub(super) const WITH_CA: &str = "ours with ca";
 /// What makes smbd's calls synchronous.
-const SYNCHRONOUS: &str = " aio read size = 0\n aio write size = 0\n";
+pub(super) const SYNCHRONOUS: &str = " aio read size = 0\n aio write size = 0\n";
 
 /// Holds the shares of all servers, on the file system that is measured.
 pub(super) struct ShareRoots(tempfile::TempDir);

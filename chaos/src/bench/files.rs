@@ -242,7 +242,7 @@ pub(super) async fn rename(tree: &Tree, from: &str, to: &str) -> anyhow::Result<
 }
 
 /// CREATE, QUERY_INFO and CLOSE in one message, as clients look at a file.
-async fn query_all(tree: &Tree, path: &str) -> anyhow::Result<()> {
+pub(super) async fn query_all(tree: &Tree, path: &str) -> anyhow::Result<()> {
     /// The file that the element before has opened.
     const THAT: FileId = FileId {
         persistent: u64::MAX,

@@ -171,7 +171,7 @@ pub(super) async fn jobs(options: &BenchOptions) -> anyhow::Result<bool> {
         office: it.target.clone(),
     }));
     let mut chosen = JOBS.to_vec();
-    chosen.retain(|(name, _)| options.scale.row.split('|').any(|it| name.contains(it)));
+    chosen.retain(|(name, _)| options.scale.has_row(name));
     for server in &servers {
         eprintln!("bench: making the files of {}", server.disks.name);
         if chosen.iter().any(|it| matches!(it.1, Job::Disk(_))) {

@@ -3,11 +3,15 @@
 //! Other servers are measured in turns with ours, never alone.
 
 mod beside;
+mod breadth;
+mod cost;
 mod disks;
 mod everyday;
 mod files;
 mod jobs;
 mod mds;
+mod neighbours;
+mod nodes;
 mod notify;
 mod office;
 pub mod opens;
@@ -50,11 +54,17 @@ pub enum Section {
     Disks,
     /// Whole jobs of a hypervisor, a database and an office, beside smbd; only when it is named
     Jobs,
+    /// Every feature at two sizes on a cluster with a fence, beside smbd; only when it is named
+    Breadth,
+    /// The latency of a virtual disk beside slow and greedy clients
+    Neighbours,
+    /// Clusters of 3, 5, 9 and 16 nodes; only when it is named
+    Nodes,
 }
 
 impl Section {
     /// Those of a whole run, in their order.
-    pub const EVERY: [Self; 8] = [
+    pub const EVERY: [Self; 9] = [
         Self::Opens,
         Self::Rows,
         Self::Files,
@@ -63,6 +73,7 @@ impl Section {
         Self::Notify,
         Self::Wire,
         Self::Transports,
+        Self::Neighbours,
     ];
 
     /// Its name.
@@ -79,6 +90,9 @@ impl Section {
             Self::Transports => "transports",
             Self::Disks => "disks",
             Self::Jobs => "jobs",
+            Self::Breadth => "breadth",
+            Self::Neighbours => "neighbours",
+            Self::Nodes => "nodes",
         }
     }
 }
@@ -131,6 +145,11 @@ impl Scale {
         counted: 100,
         watches: 1_000,
     };
+
+    /// Whether a row is wanted: its name contains one of the texts that `|` separates.
+    fn has_row(&self, name: &str) -> bool {
+        self.row.split('|').any(|text| name.contains(text))
+    }
 }
 
 /// What to measure.
@@ -154,13 +173,16 @@ pub struct BenchOptions {
     pub peer: Option<Target>,
     /// The directory of its share, if it is Samba on this machine.
     pub peer_directory: Option<PathBuf>,
+    /// Another node of it.
+    pub second_peer: Option<std::net::SocketAddr>,
     /// Which sections.
     pub sections: Vec<Section>,
     /// How to print.
     pub printer: Printer,
 }
 
-/// Measures and prints each row as it is known; false when a row of the sections disks or jobs failed.
+/// Measures and prints each row as it is known; false when a row has failed, or a neighbour costs a
+/// disk too much.
 pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     let (printer, scale) = (options.printer, &options.scale);
     let wants = |section| options.sections.contains(&section);
@@ -198,6 +220,15 @@ pub async fn bench(options: &BenchOptions) -> anyhow::Result<bool> {
     }
     if wants(Section::Jobs) {
         good &= jobs::jobs(options).await?;
+    }
+    if wants(Section::Breadth) {
+        good &= breadth::breadth(options).await?;
+    }
+    if wants(Section::Neighbours) {
+        good &= neighbours::neighbours(options).await?;
+    }
+    if wants(Section::Nodes) {
+        nodes::nodes(options).await?;
     }
     Ok(good)
 }

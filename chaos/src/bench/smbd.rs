@@ -49,7 +49,16 @@ impl Smbd {
         set_password(&self.conf, user, password).await
     }
 
-    /// The same with its share elsewhere.
+    /// Runs `smbstatus` with arguments that spaces separate.
+    pub(super) async fn status(&self, arguments: &str) -> anyhow::Result<()> {
+        let mut status = Command::new("smbstatus");
+        status.arg("-s").arg(&self.conf).args(arguments.split(' '));
+        let ended = status.output().await.context("smbstatus")?.status;
+        anyhow::ensure!(ended.success(), "smbstatus: {ended}");
+        Ok(())
+    }
+
+    /// Starts one whose share is in another directory.
     pub(super) async fn sharing(
         shared: std::path::PathBuf,
         dir: &Path,

@@ -83,15 +83,11 @@ pub fn resident_kib(pid: i32) -> Option<u64> {
         .ok()
 }
 
-/// Processor time that a process has had, in seconds: utime and stime, which count hundredths
-/// (proc_pid_stat(5)).
+/// Processor time that a process has had, in seconds.
 #[must_use]
 pub fn busy_seconds(pid: i32) -> Option<f64> {
-    let stat =
-        std::fs::read_to_string(Path::new("/proc").join(pid.to_string()).join("stat")).ok()?;
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    let ticks = |index: usize| fields.get(index)?.parse::<f64>().ok();
-    Some((ticks(11)? + ticks(12)?) / 100.0)
+    let clock = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid)).ok()?;
+    Some(std::time::Duration::from(clock.now().ok()?).as_secs_f64())
 }
 
 /// Follows a line of descendants of a process, each named by a word of its command line.

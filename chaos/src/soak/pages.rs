@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, pem::PemObject as _};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::cluster::Cluster;
 
@@ -33,16 +33,10 @@ impl OpenPages {
     /// # Errors
     /// The node refuses one.
     pub async fn open(cluster: &Cluster, count: usize) -> anyhow::Result<Self> {
-        let node = cluster.nodes.first().context("a cluster without nodes")?;
-        let said = operator(cluster, "admin token add pages --role viewer").await?;
-        let mut words = said.split_whitespace();
-        let token = words.find(|word| word.starts_with("hfadmin1-"));
-        let token = token.context("no token was printed")?;
-        let tls = tls(cluster).await?;
-        let cookie = log_on(&tls, node.admin, token).await?;
+        let browser = Browser::log_on(cluster, "viewer").await?;
         let mut readers = JoinSet::new();
         for path in PATHS.iter().cycle().take(count) {
-            readers.spawn(follow(&tls, node.admin, &cookie, path).await?);
+            readers.spawn(browser.follow(path).await?);
         }
         Ok(Self(readers))
     }
@@ -104,27 +98,60 @@ async fn log_on(
     }
 }
 
-/// Opens one page. The future that is returned reads it to its end.
-async fn follow(
-    (connector, name): &(TlsConnector, ServerName<'static>),
+/// A browser that is logged on at a cluster's first node.
+pub(crate) struct Browser {
+    tls: (TlsConnector, ServerName<'static>),
     admin: SocketAddr,
-    cookie: &str,
-    path: &str,
-) -> anyhow::Result<impl Future<Output = ()> + use<>> {
-    let stream = TcpStream::connect(admin).await?;
-    let mut stream = connector.connect(name.clone(), stream).await?;
-    let request = format!(
-        "GET /live?of={path} HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\
-         Cookie: {cookie}\r\n\r\n"
-    );
-    stream.write_all(request.as_bytes()).await?;
-    stream.flush().await?;
-    let mut lines = BufReader::new(stream).lines();
-    let refused = || format!("the page {path} is not followed");
-    loop {
-        let line = lines.next_line().await.with_context(refused)?;
-        if line.with_context(refused)?.starts_with("data: {") {
-            return Ok(async move { while let Ok(Some(_)) = lines.next_line().await {} });
+    cookie: String,
+}
+
+impl Browser {
+    pub(crate) async fn log_on(cluster: &Cluster, role: &str) -> anyhow::Result<Self> {
+        let admin = (cluster.nodes.first().context("a cluster without nodes")?).admin;
+        let said = operator(cluster, &format!("admin token add pages --role {role}")).await?;
+        let mut words = said.split_whitespace();
+        let token = words.find(|word| word.starts_with("hfadmin1-"));
+        let token = token.context("no token was printed")?;
+        let tls = tls(cluster).await?;
+        let cookie = log_on(&tls, admin, token).await?;
+        Ok(Self { tls, admin, cookie })
+    }
+
+    async fn get(&self, path: &str) -> anyhow::Result<Lines<BufReader<TlsStream<TcpStream>>>> {
+        let Self {
+            tls: (connector, name),
+            admin,
+            cookie,
+        } = self;
+        let stream = TcpStream::connect(admin).await?;
+        stream.set_nodelay(true)?;
+        let mut stream = connector.connect(name.clone(), stream).await?;
+        let request = format!(
+            "GET {path} HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\nCookie: {cookie}\r\n\r\n"
+        );
+        stream.write_all(request.as_bytes()).await?;
+        stream.flush().await?;
+        Ok(BufReader::new(stream).lines())
+    }
+
+    /// Reads a page to its end.
+    pub(crate) async fn load(&self, path: &str) -> anyhow::Result<()> {
+        let mut lines = self.get(path).await?;
+        let status = lines.next_line().await?.context("no response")?;
+        ensure!(status.contains(" 200 "), "{status}");
+        while lines.next_line().await?.is_some() {}
+        Ok(())
+    }
+
+    /// Opens one page. The future that is returned reads its updates.
+    async fn follow(&self, path: &str) -> anyhow::Result<impl Future<Output = ()> + use<>> {
+        let mut lines = self.get(&format!("/live?of={path}")).await?;
+        let refused = || format!("the page {path} is not followed");
+        loop {
+            let line = lines.next_line().await.with_context(refused)?;
+            if line.with_context(refused)?.starts_with("data: {") {
+                return Ok(async move { while let Ok(Some(_)) = lines.next_line().await {} });
+            }
         }
     }
 }

@@ -20,7 +20,7 @@ use smb_proto::message::tree_connect::{
     ShareCapabilities, ShareFlags, TreeConnectRequest, TreeConnectResponse,
 };
 use smb_proto::message::tree_disconnect::TreeDisconnectRequest;
-use smb_proto::message::write::{WriteRequest, WriteResponse};
+use smb_proto::message::write::{WriteFlags, WriteRequest, WriteResponse};
 use smb_proto::security::{SecurityDescriptor, SecurityInformation};
 use smb_types::{FileId, NtStatus};
 
@@ -150,8 +150,31 @@ impl Tree {
         data: Bytes,
         again: Try,
     ) -> Result<(), ClientError> {
+        (self.write_with(WriteFlags::default(), file_id, offset, data, again)).await
+    }
+
+    /// WRITE with SMB2_WRITEFLAG_WRITE_THROUGH.
+    pub async fn write_through(
+        &self,
+        file_id: FileId,
+        offset: u64,
+        data: Bytes,
+        again: Try,
+    ) -> Result<(), ClientError> {
+        (self.write_with(WriteFlags::WRITE_THROUGH, file_id, offset, data, again)).await
+    }
+
+    async fn write_with(
+        &self,
+        flags: WriteFlags,
+        file_id: FileId,
+        offset: u64,
+        data: Bytes,
+        again: Try,
+    ) -> Result<(), ClientError> {
         let length = data.len();
         let request = WriteRequest {
+            flags,
             offset,
             file_id,
             data,

@@ -14,8 +14,8 @@ use super::beside::ShareRoots;
 use super::opens::{target, tree};
 use super::printer::ratio;
 use super::turns::in_turn;
-use super::{BenchOptions, Section, Target, wire};
-use crate::cluster::{Cluster, ClusterOptions, PLAIN_SHARE, busy_seconds, http};
+use super::{BenchOptions, Section, Target, cost};
+use crate::cluster::{Cluster, ClusterOptions, PLAIN_SHARE, busy_seconds};
 
 /// Where the clients work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ const ROWS: [(&str, Operation, Place); 11] = [
 
 /// A cluster that is measured.
 struct Servers {
-    /// The share at a follower, and at another node. The peer has one address.
+    /// The share at a follower, and at another node. The peer may have only one address.
     targets: Vec<Target>,
     directory: PathBuf,
     /// None: the peer.
@@ -82,7 +82,13 @@ pub(super) async fn everyday(options: &BenchOptions) -> anyhow::Result<()> {
     }
     match options.peer.clone().zip(options.peer_directory.clone()) {
         Some((peer, directory)) => all.push(Servers {
-            targets: vec![peer],
+            targets: std::iter::once(peer.clone())
+                .chain(
+                    options
+                        .second_peer
+                        .map(|address| Target { address, ..peer }),
+                )
+                .collect(),
             directory,
             cluster: None,
         }),
@@ -97,10 +103,7 @@ pub(super) async fn everyday(options: &BenchOptions) -> anyhow::Result<()> {
         target.identity.encrypt = true;
         idle.push(tree(target).await?);
     }
-    for (name, operation, place) in ROWS
-        .into_iter()
-        .filter(|it| it.0.contains(&options.scale.row))
-    {
+    for (name, operation, place) in ROWS.into_iter().filter(|it| options.scale.has_row(it.0)) {
         let able: Vec<&Servers> = all
             .iter()
             .filter(|it| it.targets.len() >= place.clients())
@@ -169,7 +172,7 @@ impl Servers {
     /// The processor seconds so far: of all servers, and of the nodes beyond the first `clients`.
     fn busy(&self, clients: usize) -> [f64; 2] {
         let Some(cluster) = &self.cluster else {
-            return [samba_processes().filter_map(busy_seconds).sum(), 0.0];
+            return [cost::samba_processes().filter_map(busy_seconds).sum(), 0.0];
         };
         let is_used = |address| {
             self.targets
@@ -191,22 +194,8 @@ impl Servers {
         let Some(cluster) = &self.cluster else {
             return Ok(None);
         };
-        let (_, body) = http::get(&cluster.nodes[0].socket, "/metrics").await?;
-        Ok(wire::total(
-            &String::from_utf8_lossy(&body),
-            "holdfast_applied_index",
-        ))
+        cost::log_entries(cluster).await.map(Some)
     }
-}
-
-/// Those of smbd and CTDB on this machine.
-fn samba_processes() -> impl Iterator<Item = i32> {
-    let all = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    all.filter_map(|entry| {
-        let name = std::fs::read_to_string(entry.path().join("comm")).ok()?;
-        let pid = entry.file_name().to_str()?.parse().ok();
-        pid.filter(|_| name.starts_with("smbd") || name.starts_with("ctdb"))
-    })
 }
 
 /// Has each server do `count` operations for each client, in turns, after one turn that does not

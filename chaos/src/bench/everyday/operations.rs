@@ -1,6 +1,7 @@
 //! The operations of the section everyday. Files are opened as Windows does: with a lease and a
 //! durable handle.
 
+use std::cell::Cell;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -45,6 +46,7 @@ pub(super) struct Worker {
     done: u32,
     /// The file that has the locks.
     locked: Option<FileId>,
+    lock_requests: Cell<u8>,
 }
 
 /// Makes a folder in a share's directory, with the files that `count` operations need.
@@ -81,6 +83,7 @@ impl Worker {
             prefix: format!("{folder}\\client {client}"),
             done: 0,
             locked: None,
+            lock_requests: Cell::new(0),
         };
         let document = format!("{}.docx", worker.prefix);
         if matches!(operation, Operation::Save | Operation::Lock) {
@@ -201,8 +204,15 @@ impl Worker {
             length: 1,
             flags,
         };
+        // Windows numbers its requests on a connection that can have several channels.
+        self.lock_requests.update(|it| (it + 1) % 16);
         self.tree
-            .lock(file, &[element], (0, 0), Try::default())
+            .lock(
+                file,
+                &[element],
+                (1, self.lock_requests.get()),
+                Try::default(),
+            )
             .await?;
         Ok(())
     }

@@ -1,4 +1,6 @@
 //! The jobs of a hypervisor and of a database, on unbuffered write-through handles.
+//!
+//! Each WRITE also has the write-through flag. Without it, smbd with libcephfs writes one at a time.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -98,7 +100,7 @@ async fn scatter(
             let offset = random.next() % (mib * MIB / 8192) * 8192;
             match random.next() % 10 < reads_in_ten {
                 true => _ = tree.read(file, offset, 8192, once).await?,
-                false => tree.write(file, offset, data.clone(), once).await?,
+                false => tree.write_through(file, offset, data.clone(), once).await?,
             }
             done.set(done.get() + 1.0);
             Ok(true)
@@ -177,7 +179,11 @@ impl Job {
             let append = async |at| {
                 match self {
                     Self::Disks => tokio::time::sleep_until(until.into()).await,
-                    _ => database.write(log, at * 4096, record.clone(), once).await?,
+                    _ => {
+                        database
+                            .write_through(log, at * 4096, record.clone(), once)
+                            .await?
+                    }
                 }
                 Ok(true)
             };
@@ -214,7 +220,7 @@ async fn grow(tree: &Tree, file: FileId, until: Instant) -> anyhow::Result<f64> 
         let offset = (block + 1) * 2 * MIB;
         set_size(tree, file, offset + 2 * MIB).await?;
         for (offset, bytes) in [(offset, data.len()), (MIB, 8192), (0, 4096)] {
-            (tree.write(file, offset, data.slice(..bytes), Try::default())).await?;
+            (tree.write_through(file, offset, data.slice(..bytes), Try::default())).await?;
         }
         Ok(true)
     })
@@ -226,7 +232,7 @@ async fn back_up(tree: &Tree, file: FileId, until: Instant) -> anyhow::Result<f6
     let (data, end) = (data(MIB / 4), Cell::new(0));
     let append = async |_| {
         let offset = end.replace(end.get() + MIB / 4);
-        tree.write(file, offset, data.clone(), Try::default())
+        tree.write_through(file, offset, data.clone(), Try::default())
             .await?;
         Ok(true)
     };
