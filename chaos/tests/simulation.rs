@@ -24,20 +24,21 @@ fn run(nodes: u64, seed: u64) -> Run {
 fn first_seed(bug: Bug) -> u64 {
     match bug {
         Bug::Refusal | Bug::Rewrite | Bug::JournalRelease | Bug::JournalSize => 1,
-        Bug::Address | Bug::SharedLock => 3,
+        Bug::Address | Bug::SharedLock | Bug::ForgottenLock => 3,
         Bug::ShareMode | Bug::Timeout => 4,
-        Bug::Reclaim | Bug::Barrier => 7,
-        Bug::DeleteOnClose | Bug::Rename | Bug::Break => 10,
+        Bug::UnflushedCommand => 5,
+        Bug::Reclaim => 7,
+        Bug::DeleteOnClose | Bug::Rename => 10,
+        Bug::Break => 14,
         Bug::PosixUnlock => 15,
-        Bug::LockReplay => 36,
+        Bug::UnflushedConsent => 25,
+        Bug::LockReplay => 41,
         Bug::Consent => 55,
-        Bug::Cache => 126,
-        Bug::ReplayWaits => 148,
+        Bug::Barrier => 112,
+        Bug::Cache => 134,
+        Bug::WrongFolder => 140,
         Bug::AssumeDead => 309,
-        Bug::UnflushedConsent => 1,
-        Bug::UnflushedReturn => 1,
-        Bug::UnflushedCommand => 1,
-        Bug::WrongFolder => 1,
+        Bug::ReplayWaits => 709,
     }
 }
 

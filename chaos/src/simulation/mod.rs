@@ -117,8 +117,8 @@ pub enum Bug {
     AssumeDead,
     /// A node consents to the end of a delegation without recording its local opens
     UnflushedConsent,
-    /// A node returns a delegation without recording its local opens
-    UnflushedReturn,
+    /// A node grants the locks of a delegated file, and keeps no local record of them
+    ForgottenLock,
     /// A node's command goes to the log before the local opens that it must see
     UnflushedCommand,
     /// A node gives names in every folder under the delegation of one folder
@@ -148,7 +148,7 @@ impl Bug {
         Self::JournalSize,
         Self::AssumeDead,
         Self::UnflushedConsent,
-        Self::UnflushedReturn,
+        Self::ForgottenLock,
         Self::UnflushedCommand,
         Self::WrongFolder,
     ];
@@ -160,7 +160,6 @@ impl Bug {
             Self::Barrier => Some(Point::BarrierBeforeWait),
             Self::Consent => Some(Point::DelegationBeforeEnd),
             Self::UnflushedConsent => Some(Point::FlushForConsent),
-            Self::UnflushedReturn => Some(Point::FlushForReturn),
             Self::UnflushedCommand => Some(Point::FlushForCommand),
             _ => None,
         }

@@ -498,7 +498,7 @@ impl Plan {
                 Deed::ClockJump(self.millis(10, 60_000))
             }
             (Point::RequestBeforeSend, 0) => Deed::Twice,
-            // A loss there is a bug on purpose: see `Bug::point`.
+            // A loss there is a bug on purpose: see `Bug::point` for those that are planted.
             (
                 Point::BarrierBeforeWait
                 | Point::DelegationBeforeEnd

@@ -54,6 +54,10 @@ pub(super) fn answer(bug: Bug, command: &Command, state: &State) -> Option<Outco
             (first.state == OpenState::Reserved && at.node != request.node && lives)
                 .then_some(Outcome::Refused(NtStatus::FILE_NOT_AVAILABLE))
         }
+        (Bug::ForgottenLock, Command::Lock { open, .. }) => {
+            let file = state.open(*open)?.file?;
+            state.holder_of(file).map(|_| Outcome::LockGranted)
+        }
         (Bug::PosixUnlock, Command::Unlock { open, .. }) => {
             (state.open(*open).is_some_and(Open::is_posix)).then_some(Outcome::Done)
         }
