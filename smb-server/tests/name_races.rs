@@ -3,7 +3,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, pin::pin, sync::Arc, time::Duration};
 
-use persistence_model::{Command, OpenId, Outcome, Share, ShareOption};
+use persistence_model::{Command, OpenId, OpenState, Outcome, Share, ShareOption};
 use smb_backend::{
     Backend, BackendError, Fault, FaultyBackend, FileKind, MemoryBackend, Op, OpenHow,
     PosixBackend, RelPath, UNFINISHED_MODE, Want,
@@ -146,6 +146,39 @@ async fn an_open_by_a_name_that_has_lost_its_file_excludes_no_open_by_another_na
         assert_waits(&mut answer).await;
         holder.close(held).await;
         answer.await.unwrap();
+    }
+}
+
+/// The node hears of a forced close only for the opens in its table.
+#[tokio::test(start_paused = true)]
+async fn an_open_that_is_closed_by_force_before_it_enters_the_table_gives_no_handle() {
+    for reads_before in 0_usize.. {
+        let rig = Rig::new();
+        let mut client = Machine::new(&rig, 1, "plain").await;
+        let (server, store) = (Arc::clone(&rig.server), Arc::clone(&rig.store));
+        let (closed, was_closed) = std::sync::mpsc::channel();
+        let mut reads = 0..;
+        rig.store.after_each_read(move || {
+            let granted = store.with_state(|state| {
+                let mut opens = state.opens();
+                opens.find_map(|open| (open.state == OpenState::Open).then_some(open.id))
+            });
+            if let Some(open) = granted.filter(|open| server.open(*open).is_none())
+                && reads.next() == Some(reads_before)
+            {
+                closed
+                    .send(store.apply(&Command::OpenClose { open }))
+                    .unwrap();
+            }
+        });
+        let answer = client.create(&plain("a")).await;
+        rig.store.after_each_read(|| {});
+        if was_closed.try_recv().is_err() {
+            assert!(reads_before > 0 && answer.is_ok(), "{answer:?}");
+            break;
+        }
+        assert_eq!(answer, Err(NtStatus::FILE_NOT_AVAILABLE), "{reads_before}");
+        assert!(rig.server.opens().is_empty());
     }
 }
 

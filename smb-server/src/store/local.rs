@@ -33,6 +33,16 @@ pub struct LocalStore {
     /// Set by tests: commands are carried out, and their outcome is never heard.
     mute: std::sync::atomic::AtomicBool,
     in_flight: Arc<Accesses>,
+    after_read: Mutex<Option<Hook>>,
+}
+
+/// Set by tests: what happens between two steps of a handler.
+struct Hook(Box<dyn FnMut() + Send>);
+
+impl std::fmt::Debug for Hook {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Hook")
+    }
 }
 
 /// Each access with the token that fires at its end.
@@ -68,7 +78,7 @@ impl LocalStore {
             panic!("the first node of a fresh cluster can join");
         };
         let (events, _) = broadcast::channel(EVENTS_MAX);
-        let (fenced, mute, in_flight) = Default::default();
+        let (fenced, mute, in_flight, after_read) = Default::default();
         Self {
             state: Mutex::new(state),
             events,
@@ -77,6 +87,7 @@ impl LocalStore {
             fenced,
             mute,
             in_flight,
+            after_read,
         }
     }
 
@@ -113,6 +124,11 @@ impl LocalStore {
     /// Keeps the outcomes of commands to itself, or not (for tests).
     pub fn set_mute(&self, mute: bool) {
         self.mute.store(mute, std::sync::atomic::Ordering::Release);
+    }
+
+    /// Calls `hook` after each read of the records, except its own (for tests).
+    pub fn after_each_read(&self, hook: impl FnMut() + Send + 'static) {
+        *self.after_read.lock() = Some(Hook(Box::new(hook)));
     }
 
     /// The accesses that are under way (for tests).
@@ -189,6 +205,9 @@ impl Store for LocalStore {
 
     fn read(&self, look: &mut dyn FnMut(&State)) {
         look(&self.state.lock());
+        if let Some(Some(Hook(hook))) = self.after_read.try_lock().as_deref_mut() {
+            hook();
+        }
     }
 
     fn catch_up(&self) -> BoxFuture<'_, Result<(), StoreError>> {

@@ -4,6 +4,7 @@
 //! `reconnect`), and changes the file system (`target_file`). The records decide which clients may
 //! have a file open together.
 
+mod attach;
 mod backend_handle;
 mod interrupted_rename;
 mod obstacles;

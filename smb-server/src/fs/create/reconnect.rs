@@ -14,6 +14,7 @@ use tokio::sync::SemaphorePermit;
 
 use super::{
     Opened,
+    attach::attach,
     backend_handle::{self, BackendHandle},
     interrupted_rename,
     params::{CreateParams, Reconnect},
@@ -465,7 +466,7 @@ async fn answer(
             "the file was changed or locked outside SMB",
         ));
     }
-    let open = backend_handle::attach(caller, &grant, below).await?;
+    let open = attach(caller, &grant, below).await?;
     // The handle is the client's again, whatever becomes of its times.
     _ = handle_state::after_reclaim(caller.server(), &open);
     if open.frozen_times.load(Ordering::Acquire) != 0 {

@@ -15,6 +15,7 @@ use crate::{
         FileOp,
         create::{
             Opened,
+            attach::attach,
             backend_handle::{self, BackendHandle},
             interrupted_rename,
             obstacles::{Named, removal_under_way},
@@ -169,7 +170,7 @@ impl OpenAttempt<'_> {
         metadata: &smb_backend::Metadata,
     ) -> Result<AttemptEnd, Refusal> {
         let maximal_access = handle.maximal;
-        let open = backend_handle::attach(self.caller, &grant, handle).await?;
+        let open = attach(self.caller, &grant, handle).await?;
         if let CreateAction::Overwritten | CreateAction::Superseded = grant.create_action
             && !open.tree.share.is_ca
         {
@@ -221,7 +222,7 @@ impl OpenAttempt<'_> {
                     return Ok(AttemptEnd::NoReplay);
                 };
                 interrupted_rename::settle(self.caller, &mut grant, &handle).await?;
-                backend_handle::attach(self.caller, &grant, handle).await?
+                attach(self.caller, &grant, handle).await?
             }
         };
         let file = open.view()?;
