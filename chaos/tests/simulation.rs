@@ -154,7 +154,8 @@ fn simulated_clients_cause_every_command_and_file_operation() {
         .filter(|op| !REFUSED_IN_MEMORY.contains(op))
         .map(|op| format!("first operation {op:?}"));
     let mut missing: Vec<String> = commands.chain(operations).collect();
-    for seed in 1..=40 {
+    // A query of extended attributes seldom meets a file that has some, as it does with seed 55.
+    for seed in [55].into_iter().chain(1..=100) {
         let report = make(Run {
             program: Program::Workload,
             keep_trace: true,
