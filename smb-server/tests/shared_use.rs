@@ -6,13 +6,14 @@ use persistence_model::ShareOption;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use smb_proto::{
     Command,
+    context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
     info::{FileRenameInformation, RenameFlags},
     message::{
         lock::{LockElement, LockFlags, LockRequest},
         set_info::SetInfoRequest,
     },
 };
-use smb_types::{AccessMask, FileId, LeaseState, NtStatus};
+use smb_types::{AccessMask, FileId, Guid, LeaseState, NtStatus, ShareAccess};
 
 use crate::rig::{
     machine::{Machine, body, kept},
@@ -79,6 +80,46 @@ async fn the_rename_of_the_unnamed_stream_waits_for_the_break_of_its_own_lease()
     let notice = client.next_break().await;
     client.acknowledge(&notice).await;
     assert_eq!(client.statuses(&ids).await, [NtStatus::SUCCESS]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_that_waits_for_a_disconnected_client_lets_it_come_back() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    rig.set_option("data", ShareOption::SharedUse);
+    let (create_guid, flags) = (Guid([1; 16]), dh2q::FLAG_PERSISTENT);
+    let with = |context| {
+        let mut request = kept("report", 5);
+        request.contexts.push(context);
+        request
+    };
+    let mut first = Machine::new(&rig, 1, "data").await;
+    let durable = DurableRequestV2 {
+        timeout_ms: 20_000,
+        flags,
+        create_guid,
+    };
+    let file_id = (first.open(&with(CreateContextRequest::DurableRequestV2(durable)))).await;
+    first.client.hang_up();
+    first.client.served.await.unwrap();
+
+    let mut other = Machine::new(&rig, 2, "data").await;
+    let mut exclusive = kept("report", 6);
+    exclusive.share_access = ShareAccess::NONE;
+    let sent = other.send(vec![(Command::Create, body(|out| exclusive.encode(out)))]);
+    let ids = sent.await;
+    other.listen().await;
+    assert_eq!(other.pending, ids);
+
+    let mut back = Machine::new(&rig, 1, "data").await;
+    let reconnect = DurableReconnectV2 {
+        file_id,
+        create_guid,
+        flags,
+    };
+    let file_id = (back.open(&with(CreateContextRequest::DurableReconnectV2(reconnect)))).await;
+    back.close(file_id).await;
+    assert_eq!(other.statuses(&ids).await, [NtStatus::SUCCESS]);
 }
 
 #[tokio::test(start_paused = true)]

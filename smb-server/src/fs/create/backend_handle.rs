@@ -90,11 +90,13 @@ impl BackendHandle {
         &mut self,
         share: &Share,
         params: &CreateParams,
+        may_take: bool,
     ) -> Option<LeaseState> {
         if !share.features().shared_use {
             return None;
         }
-        if self.watch.is_none() && self.stream.is_none() && params.oplock != RequestedOplock::None {
+        let is_wanted = self.stream.is_none() && params.oplock != RequestedOplock::None;
+        if may_take && is_wanted && self.watch.is_none() {
             let writes = local_programs::limited(params.oplock, params.durability, LeaseState::RWH);
             self.watch = Watch::take(
                 &self.file,

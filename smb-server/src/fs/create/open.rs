@@ -144,6 +144,7 @@ pub(super) async fn open(
         checked: None,
         denied: None,
         reserving: None,
+        has_waited: false,
         conflicts: 0..CONFLICT_REPEATS,
     };
     // A stream takes several lookups, and its file may be renamed or deleted between two of them.
@@ -189,6 +190,9 @@ struct OpenAttempt<'a> {
     denied: Option<persistence_model::FileKey>,
     /// Held from its first reservation on.
     reserving: Option<Arc<()>>,
+    /// It has had to wait for another client, and so takes no kernel lease. Only a handle answers the
+    /// break of one, and that client may have to open the file to come back.
+    has_waited: bool,
     conflicts: std::ops::Range<usize>,
 }
 
@@ -362,6 +366,7 @@ impl OpenAttempt<'_> {
         overwrites: bool,
     ) -> Result<AttemptEnd, Refusal> {
         let watch = target.watch_of_own_lease(self.caller, found, overwrites);
+        let watch = watch.filter(|_| !self.has_waited);
         let shared = (watch.as_ref())
             .map(|it| Unproven::new(Arc::clone(&it.descriptor.file), found.path.clone()));
         let unproven = match shared.or_else(|| target.open_met(file?, found, overwrites)) {
@@ -399,21 +404,25 @@ impl OpenAttempt<'_> {
             granted: handle.granted,
             maximal: handle.maximal,
             overwrites,
-            caching: handle.take_kernel_lease(share, self.params),
+            caching: handle.take_kernel_lease(share, self.params, !self.has_waited),
         })?;
         // An open of a file that has lost the name during a wait would be in the way of others.
         let has_name = || !matches!(target.look_again(found, &handle), Ok(None));
+        let may_wait = || handle.watch.is_none() && has_name();
         // A supposed replay may be none. Others wait for its reservation; an open that is taken
         // back would have refused them.
         let folder = target.only_folder_of(found);
         let outcome = if overwrites || self.is_known {
-            self.reserve_while(folder, &request, has_name).await?
+            self.reserve_while(folder, &request, may_wait).await?
         } else {
             let command = || Command::OpenFile(Box::new(request.clone()));
-            propose_and_wait_while(self.caller, folder, command, None, has_name).await?
+            propose_and_wait_while(self.caller, folder, command, None, may_wait).await?
         };
         match outcome {
-            Outcome::MustWait { .. } => Ok(AttemptEnd::Again),
+            Outcome::MustWait { .. } => {
+                self.has_waited = true;
+                Ok(AttemptEnd::Again)
+            }
             Outcome::Opened(grant) => {
                 let metadata = match target.look_again(found, &handle)? {
                     None if self.was_renamed(grant.open, &request) => {

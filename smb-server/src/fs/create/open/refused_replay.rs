@@ -52,6 +52,7 @@ pub(in crate::fs::create) async fn refuse(
         checked: None,
         denied: None,
         reserving: None,
+        has_waited: false,
         conflicts: 0..0,
     };
     let end = match attempt.ask_records().await? {
