@@ -105,20 +105,37 @@ pub fn short_name(name: &str) -> String {
         .filter(|c| is_short_char(*c))
         .take(3)
         .collect();
-    // FNV-1a.
-    let mut hash = folded.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
-        (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
-    });
     let mut short = prefix + "~";
-    for _ in 0..SHORT_HASH {
-        short.push(char::from_digit(hash % 36, 36).map_or('0', |digit| digit.to_ascii_uppercase()));
-        hash /= 36;
-    }
+    short.extend(short_hash(folded.bytes()));
     if extension.is_empty() {
         short
     } else {
         short + "." + &extension
     }
+}
+
+/// FNV-1a of a name's upper case, in base 36.
+fn short_hash(folded: impl Iterator<Item = u8>) -> impl Iterator<Item = char> {
+    let mut hash = folded.fold(0x811c_9dc5_u32, |hash, byte| {
+        (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+    });
+    (0..SHORT_HASH).map(move |_| {
+        let digit = char::from_digit(hash % 36, 36).unwrap_or('0');
+        hash /= 36;
+        digit.to_ascii_uppercase()
+    })
+}
+
+/// A test for the long names that have the 8.3 name `wanted`. It is quick for other ASCII names.
+/// None: no long name can have it.
+pub(crate) fn has_short_name(wanted: &str) -> Option<impl Fn(&str) -> bool> {
+    let base = wanted.split('.').next().filter(|_| may_be_short(wanted))?;
+    let hash = base[base.len() - SHORT_HASH..].to_ascii_uppercase();
+    Some(move |name: &str| {
+        let folded = name.bytes().map(|byte| byte.to_ascii_uppercase());
+        (!name.is_ascii() || short_hash(folded).eq(hash.chars()))
+            && short_name(name).eq_ignore_ascii_case(wanted)
+    })
 }
 
 /// Tells whether a name looks like one that `short_name` makes for a long name.

@@ -126,6 +126,10 @@ impl NameList {
         self.0.name(index)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        (0..self.len()).map(|index| self.name(index))
+    }
+
     pub(crate) fn contains(&self, name: &str) -> bool {
         let last = self.behind(name).checked_sub(1);
         last.is_some_and(|last| self.name(last) == name)

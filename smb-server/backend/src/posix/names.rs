@@ -25,7 +25,8 @@ use super::mapped_names::{has_stand_ins, shown};
 use super::name_cache::{self, Contents, Directory, Identity, NameCache};
 use super::name_changes::{self, NameChange, NamePeers};
 use crate::key::fnv1a;
-use crate::name::{eq_ignore_case, fold};
+use crate::name::{eq_ignore_case, fold, has_short_name};
+use crate::name_list::NameList;
 use crate::{ListStage, SortedNames};
 
 /// What statx is asked for.
@@ -78,9 +79,25 @@ struct Peers {
 /// What is known of a name.
 enum Finding {
     /// It exists in none but these spellings.
-    Spellings(Vec<String>),
+    Spellings(Spellings),
     /// Other nodes must be asked for their changes since then.
     AskSince(Instant),
+}
+
+/// The names that a name may mean.
+struct Spellings {
+    found: BTreeSet<String>,
+    /// For an 8.3 name: the list that is still to be searched, without the cache's lock.
+    long_names: Option<Arc<NameList>>,
+}
+
+impl Spellings {
+    fn complete(mut self, name: &str) -> Vec<String> {
+        if let Some((list, fits)) = self.long_names.zip(has_short_name(name)) {
+            (self.found).extend(list.iter().filter(|it| fits(it)).map(str::to_owned));
+        }
+        self.found.into_iter().collect()
+    }
 }
 
 /// The number of a name in any spelling.
@@ -105,10 +122,11 @@ fn statx(directory: &OwnedFd) -> Option<Statx> {
 }
 
 /// The spellings that a name may have. None: another has added one that is not known.
-fn spellings_in(directory: &Directory, name: &str) -> Option<Vec<String>> {
+fn spellings_in(directory: &Directory, name: &str) -> Option<Spellings> {
+    let has_short_name = has_short_name(name);
     // Other nodes hash the name that their client has sent, which may be mapped on disk.
     if directory.foreign.contains(&hash(name))
-        || (has_stand_ins(name) && !directory.foreign.is_empty())
+        || ((has_stand_ins(name) || has_short_name.is_some()) && !directory.foreign.is_empty())
     {
         return None;
     }
@@ -119,8 +137,13 @@ fn spellings_in(directory: &Directory, name: &str) -> Option<Vec<String>> {
         .map(|(_, own)| &**own)
         .filter(|own| eq_ignore_case(own, &name));
     let read = (contents.listed.spellings(&name)).chain(contents.special.spellings(&name));
-    let all: BTreeSet<&str> = read.chain(own).collect();
-    Some(all.into_iter().map(str::to_owned).collect())
+    let mut found: BTreeSet<String> = read.chain(own).map(str::to_owned).collect();
+    let long_names = has_short_name.map(|fits| {
+        let others = (directory.own.iter().map(|(_, own)| &**own)).chain(contents.special.iter());
+        found.extend(others.filter(|it| fits(it)).map(str::to_owned));
+        Arc::clone(&contents.listed)
+    });
+    Some(Spellings { found, long_names })
 }
 
 impl KnownNames {
@@ -172,16 +195,17 @@ impl KnownNames {
     /// be read. `stat` is what statx says of it now. May ask the other nodes: the caller must not
     /// be [`Self::alone`].
     pub(super) fn spellings(&self, stat: &Statx, name: &str) -> Option<Vec<String>> {
-        match self.find(stat, name)? {
-            Finding::Spellings(all) => Some(all),
-            Finding::AskSince(since) => self.spellings_after_asking(stat, name, since),
-        }
+        let all = match self.find(stat, name)? {
+            Finding::Spellings(all) => all,
+            Finding::AskSince(since) => self.spellings_after_asking(stat, name, since)?,
+        };
+        Some(all.complete(name))
     }
 
     /// The same without asking.
     pub(super) fn known_spellings(&self, stat: &Statx, name: &str) -> Option<Vec<String>> {
         match self.find(stat, name)? {
-            Finding::Spellings(all) => Some(all),
+            Finding::Spellings(all) => Some(all.complete(name)),
             Finding::AskSince(_) => None,
         }
     }
@@ -208,7 +232,7 @@ impl KnownNames {
         stat: &Statx,
         name: &str,
         since: Instant,
-    ) -> Option<Vec<String>> {
+    ) -> Option<Spellings> {
         let (identity, asked) = (self.identity(stat), Instant::now());
         let mut changes = (self.peers.as_ref()?.nodes).changes(identity.inode, asked - since)?;
         let here = name_changes::recorded(identity.inode, since.elapsed(), Some(self.backend));

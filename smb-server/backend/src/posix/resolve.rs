@@ -306,14 +306,9 @@ fn search(
     directory: &RelPath,
     wanted: &str,
 ) -> Result<Search> {
-    // Short names are not cached.
-    let by_short_name = name::may_be_short(wanted);
     let confirmed =
         |stat: &Statx, all: Option<Vec<String>>| confirm(fd, directory, wanted, stat, all?);
     let (mut began, mut stat) = (Instant::now(), stamp_of(fd, directory)?);
-    if by_short_name {
-        return read(fd, known, directory, wanted, &stat, |_, _| {});
-    }
     if let Some(found) = confirmed(&stat, known.spellings(&stat, wanted)) {
         return Ok(found);
     }
@@ -378,8 +373,8 @@ fn read(
     before: &Statx,
     mut each: impl FnMut(&[u8], FileType),
 ) -> Result<Search> {
-    let by_short_name = name::may_be_short(wanted);
-    let may_be_mapped = by_short_name || has_stand_ins(wanted);
+    let has_short_name = name::has_short_name(wanted);
+    let may_be_mapped = has_short_name.is_some() || has_stand_ins(wanted);
     let mut best: Option<String> = None;
     let mut short: Option<String> = None;
     let (mut bytes, mut has_appeared) = (0, false);
@@ -388,10 +383,10 @@ fn read(
         bytes += ENTRY_BYTES + raw.len();
         let mapped = may_be_mapped.then(|| shown(raw));
         let raw = mapped.as_deref().map_or(raw, str::as_bytes);
-        if by_short_name
+        if let Some(has_short_name) = &has_short_name
             && let Ok(n) = std::str::from_utf8(raw)
+            && has_short_name(n)
             && name::is_speakable(n)
-            && name::short_name(n).eq_ignore_ascii_case(wanted)
         {
             short = Some(n.to_owned())
                 .filter(|n| short.as_deref().is_none_or(|s| n.as_str() < s))

@@ -120,6 +120,31 @@ fn a_large_directory_is_read_once_for_names_that_it_lacks() {
 }
 
 #[test]
+fn short_names_are_found_without_another_read() {
+    let rig = Rig::new(trusting(LONG, LONG), 1000);
+    let finds = |long: &str| rig.finds(&crate::name::short_name(long).to_lowercase());
+    assert_eq!(rig.reads(|| assert_eq!(finds("File 1000"), None)), 1);
+    let reads = rig.reads(|| {
+        assert_eq!(finds("Übersicht.xlsx"), None);
+        rig.create("Übersicht.xlsx");
+        for name in ["File 7", "Übersicht.xlsx"] {
+            assert_eq!(finds(name).as_deref(), Some(name));
+        }
+        rig.own(
+            |dir| std::fs::remove_file(dir.join("File 7")).unwrap(),
+            None,
+        );
+        assert_eq!(finds("File 7"), None);
+    });
+    assert_eq!(reads, 0);
+    rig.foreign(|| {
+        _ = std::fs::remove_file(rig.path("File 1000"));
+        std::fs::write(rig.path("File 1000"), "").unwrap();
+    });
+    assert_eq!(finds("File 1000").as_deref(), Some("File 1000"));
+}
+
+#[test]
 fn threads_that_create_at_once_do_not_make_each_other_read() {
     let rig = Rig::new(trusting(LONG, LONG), 1000);
     let reads = rig.reads(|| {
