@@ -88,8 +88,8 @@ pub(super) struct Depths {
 #[derive(Debug)]
 pub(super) struct DepthRule {
     limit: usize,
-    /// A moving average, in seconds.
-    idle_latency: Option<f64>,
+    /// Moving averages, in seconds: of the requests that are not lone, and of those that are.
+    idle_latencies: [Option<f64>; 2],
     /// A moving average of the load without a bound.
     load: Option<Load>,
     window: Window,
@@ -117,7 +117,7 @@ impl Default for DepthRule {
     fn default() -> Self {
         Self {
             limit: LIMIT_AT_START,
-            idle_latency: None,
+            idle_latencies: [None; 2],
             load: None,
             window: Window::default(),
             last_end: None,
@@ -141,9 +141,9 @@ impl DepthRule {
     pub(super) fn note(&mut self, request: Ended, aim: Aim, now: Instant) -> Depths {
         let took = now.saturating_duration_since(request.began).as_secs_f64();
         if request.found_idle {
-            let average = self.idle_latency.unwrap_or(took);
+            let average = self.idle_latencies[usize::from(request.is_lone)].get_or_insert(took);
             // One request that hangs says little about the next.
-            self.idle_latency = Some(average + (took.min(4.0 * average) - average) / 16.0);
+            *average += (took.min(4.0 * *average) - *average) / 16.0;
         }
         if !request.is_lone {
             self.measure(request, took, now);
@@ -156,6 +156,10 @@ impl DepthRule {
             limit: self.limit,
             bound,
         }
+    }
+
+    fn idle_latency(&self, choose: fn(f64, f64) -> f64) -> Option<f64> {
+        self.idle_latencies.into_iter().flatten().reduce(choose)
     }
 
     fn measure(&mut self, request: Ended, took: f64, now: Instant) {
@@ -177,7 +181,7 @@ impl DepthRule {
             latency,
         };
         let [least, most] = LONG.map(|it| it.as_secs_f64());
-        let long = (4.0 * self.idle_latency.unwrap_or(0.0)).clamp(least, most);
+        let long = (4.0 * self.idle_latency(f64::max).unwrap_or(0.0)).clamp(least, most);
         // A light load shows less than the storage can do.
         let floor = if latency < long / 2.0 {
             self.limit
@@ -199,7 +203,8 @@ impl DepthRule {
             Aim::BestRate => return None,
             Aim::IdleStorage if load.latency < 2.0 * short => return None,
             Aim::IdleStorage => 0.0,
-            Aim::LowLatency => self.idle_latency?.max(short),
+            // The requests to one file may wait for each other, as for a shared sync.
+            Aim::LowLatency => self.idle_latency(f64::min)?.max(short),
         };
         let bound = load.depth_for(wanted).max(IDLE_DEPTH);
         (load.depth_for(load.latency) > 2 * bound).then_some(bound)

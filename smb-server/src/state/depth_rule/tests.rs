@@ -121,6 +121,30 @@ fn a_log_writer_gets_near_the_idle_latency_and_the_disks_keep_their_rate() {
     assert_eq!(storage.depths.bound, None, "the log writer has stopped");
 }
 
+#[test]
+fn requests_that_wait_for_each_other_do_not_raise_the_depth_beside_a_log_writer() {
+    let (mut rule, mut now) = (DepthRule::default(), Instant::now());
+    let mut note = |millis, is_lone, found_idle, aim| {
+        now += Duration::from_millis(1);
+        let began = now - Duration::from_millis(millis);
+        let request = Ended {
+            began,
+            units: 4,
+            is_lone,
+            found_idle,
+        };
+        rule.note(request, aim, now).bound
+    };
+    for _ in 0..5000 {
+        note(100, false, false, Aim::BestRate);
+    }
+    note(10, true, true, Aim::IdleStorage);
+    for _ in 0..100 {
+        note(20, false, true, Aim::IdleStorage);
+    }
+    assert_eq!(note(10, true, false, Aim::LowLatency), Some(40));
+}
+
 /// Its latency rises with every further request, so no depth is good for both.
 #[test]
 fn on_many_slow_disks_both_keep_about_half_of_their_rate() {
