@@ -9,6 +9,7 @@ mod abandoned;
 mod completion;
 mod create_guid;
 mod new_stream;
+mod overwrite;
 mod refused_replay;
 mod stale_name;
 mod take_up;
@@ -16,12 +17,12 @@ mod take_up;
 use std::sync::{Arc, OnceLock};
 
 use persistence_model::{
-    Command, FileKey, LeaseId, NameClaim, OpenId, OpenRequest, Outcome, RequestedDurability,
+    Command, FileKey, LeaseId, NameClaim, OpenRequest, Outcome, RequestedDurability,
     RequestedOplock,
 };
 use smb_backend::{BackendError, FileKind};
 use smb_proto::{info::NotifyAction, message::change_notify::CompletionFilter};
-use smb_types::{AccessMask, CreateAction, CreateDisposition, CreateOptions, LeaseState, NtStatus};
+use smb_types::{AccessMask, CreateAction, CreateOptions, LeaseState, NtStatus};
 
 pub(super) use self::refused_replay::refuse;
 
@@ -38,9 +39,7 @@ use crate::{
     access::{self, Unproven},
     error::Refusal,
     fs::{
-        Caller, FileOp,
-        change::may_have_changed,
-        semantics,
+        Caller, FileOp, semantics,
         target::{Found, record_path},
         view,
         wait::propose_and_wait_while,
@@ -573,37 +572,5 @@ impl OpenAttempt<'_> {
             action: CreateAction::Created,
             is_directory,
         }
-    }
-
-    /// Throws the data of a reserved file away.
-    fn overwrite(
-        &self,
-        target: &TargetFile<'_>,
-        reservation: OpenId,
-        found: &Found,
-        handle: BackendHandle,
-    ) -> Result<FileChange, Failure> {
-        let file = target.tree.share.file_key(found.metadata.key);
-        let _guard = local_programs::begin_change(self.caller.server(), file, reservation);
-        self.check_reserved(reservation).map_err(Failure::kept)?;
-        if target.look_again(found, &handle)?.is_none() {
-            return Ok(FileChange::NameChanged);
-        }
-        let result = target.overwrite(&handle);
-        if (result.as_ref().err()).is_none_or(|error| may_have_changed(error.status())) {
-            let change = (NotifyAction::Modified, FileOp::Overwrite.duties().notify);
-            self.report(target, &handle, FileOp::Overwrite, change);
-        }
-        result?;
-        let action = if self.params.disposition == CreateDisposition::Supersede {
-            CreateAction::Superseded
-        } else {
-            CreateAction::Overwritten
-        };
-        Ok(FileChange::Made {
-            handle,
-            action,
-            is_directory: false,
-        })
     }
 }
