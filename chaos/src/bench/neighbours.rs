@@ -12,6 +12,7 @@ use smb_proto::info::DirectoryClass;
 use smb_types::FileId;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
 
 use super::beside::ShareRoots;
@@ -123,7 +124,11 @@ pub(super) async fn neighbours(options: &BenchOptions) -> Result<bool> {
             continue;
         }
         let time = Duration::from_secs_f64(options.scale.seconds * options.scale.rounds as f64);
-        let latencies = beside((&disks, &office), neighbour, time).await?;
+        let latencies = tokio::task::block_in_place(|| {
+            // Otherwise the disk's responses would wait behind the neighbours' in this process.
+            let (host, others) = (of_other_machines()?, of_other_machines()?);
+            others.block_on(beside(host.handle(), (&disks, &office), neighbour, time))
+        })?;
         let usual = *polite.get_or_insert(latencies);
         let mut text = format!("{:<32}", neighbour.0);
         for ([mean, longest], [usual, _]) in latencies.into_iter().zip(usual) {
@@ -156,11 +161,13 @@ async fn make_file(tree: &Tree) -> Result<()> {
 
 /// The mean and the longest ms of the disk's READs, and of its WRITEs.
 async fn beside(
+    machine: &Handle,
     (disks, office): (&Target, &Target),
     (_, work, way, clients, depth): (&str, Work, Way, usize, usize),
     time: Duration,
 ) -> Result<[[f64; 2]; 2]> {
-    let host = tree(disks).await?;
+    let disks = disks.clone();
+    let host = machine.spawn(async move { tree(&disks).await }).await??;
     let (mut office, mut tasks) = (office.clone(), JoinSet::new());
     if way == Way::SlowLink {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
@@ -179,6 +186,29 @@ async fn beside(
     }
     let disk = open(&host, &OpenPlan::virtual_disk("file")).await?;
     tokio::time::sleep(WARM_UP).await;
+    let latencies = machine.spawn(use_disk(host, disk, time)).await??;
+    if let Some(ended) = tasks.try_join_next() {
+        ended??;
+    }
+    tasks.shutdown().await;
+    Ok(latencies.map(|all| {
+        let longest = all.iter().copied().fold(0.0, f64::max);
+        [all.iter().sum::<f64>() / all.len() as f64, longest]
+    }))
+}
+
+/// A runtime for clients. Real ones have processors of their own, so these threads get short time
+/// slices: they keep the node and each other waiting as little as possible.
+fn of_other_machines() -> std::io::Result<Runtime> {
+    let shorten = || smb_backend::use_short_time_slices(true);
+    Builder::new_multi_thread()
+        .enable_all()
+        .on_thread_start(shorten)
+        .build()
+}
+
+/// The ms of each READ, and of each WRITE.
+async fn use_disk(host: Tree, disk: FileId, time: Duration) -> Result<[Vec<f64>; 2]> {
     let (began, mut latencies) = (Instant::now(), [Vec::new(), Vec::new()]);
     let record = Bytes::from(vec![7; 8192]);
     while began.elapsed() < time {
@@ -190,14 +220,7 @@ async fn beside(
             .await?;
         latencies[1].push(second.elapsed().as_secs_f64() * 1e3);
     }
-    if let Some(ended) = tasks.try_join_next() {
-        ended??;
-    }
-    tasks.shutdown().await;
-    Ok(latencies.map(|all| {
-        let longest = all.iter().copied().fold(0.0, f64::max);
-        [all.iter().sum::<f64>() / all.len() as f64, longest]
-    }))
+    Ok(latencies)
 }
 
 async fn repeat(tree: Tree, file: FileId, work: Work, lane: u64) -> Result<()> {

@@ -31,6 +31,7 @@ mod path;
 mod piecewise;
 mod posix;
 mod security;
+mod time_slice;
 mod unix_record;
 mod xname;
 
@@ -89,4 +90,5 @@ pub use security::{
     UNFINISHED_MODE, UnixBasis, UnixOwner,
 };
 pub use smb_types::file_system::Capabilities;
+pub use time_slice::use_short_time_slices;
 pub use xname::STREAM_BYTES_MAX;

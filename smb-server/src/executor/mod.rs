@@ -10,8 +10,10 @@
 //! Knows nothing of messages. Timers, and whatever is not spawned here, are tokio's.
 
 mod events;
+mod extra_place;
 mod linger;
 mod pool;
+mod queue;
 mod socket;
 #[cfg(test)]
 mod tests;
@@ -70,9 +72,10 @@ impl Drop for Executor {
 }
 
 impl Spawner {
-    /// Runs a future on these threads until it is done.
+    /// Runs a future on these threads until it is done. It shares their time equally with the others
+    /// that are spawned so, and what it spawns counts as its own.
     pub fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
-        Pool::spawn(&self.0, future);
+        Pool::spawn(&self.0, Arc::default(), future);
     }
 
     /// Both halves of a connection whose events these threads wait for.
@@ -92,7 +95,7 @@ impl Spawner {
 /// tokio's otherwise.
 pub fn spawn(future: impl Future<Output = ()> + Send + 'static) {
     match pool::current() {
-        Some(pool) => Pool::spawn(&pool, future),
+        Some(pool) => Pool::spawn(&pool, pool::account(), future),
         None => drop(tokio::spawn(future)),
     }
 }

@@ -1,8 +1,7 @@
-//! The queue, the places, and the threads that have one.
+//! The places, and the threads that have one.
 
 use std::{
     cell::{Cell, RefCell},
-    collections::VecDeque,
     fmt,
     future::Future,
     io,
@@ -15,11 +14,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_task::Runnable;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::runtime::Handle;
 
-use super::{events::Events, socket::Watched, watch::Alarm};
+use super::{
+    events::Events,
+    extra_place::{self, ExtraPlace, VERY_LONG},
+    queue::{Account, Queue, Task},
+    socket::Watched,
+    watch::Alarm,
+};
 
 /// Tasks that a thread carries out before it looks for events again.
 const TASKS_PER_LOOK: u32 = 32;
@@ -28,6 +32,7 @@ const TASKS_PER_LOOK: u32 = 32;
 const LONG: Duration = Duration::from_micros(100);
 /// So many tasks that one look has woken are more than one thread's.
 const MANY: usize = 4;
+const NO_TASKS: (u32, Duration, Duration) = (0, Duration::ZERO, Duration::ZERO);
 /// A spare ends when it was not needed for so long.
 const SPARE_IDLE: Duration = Duration::from_secs(10);
 
@@ -44,7 +49,8 @@ pub(super) struct Pool {
 
 #[derive(Default)]
 struct State {
-    queue: VecDeque<Runnable>,
+    queue: Queue,
+    extra: ExtraPlace,
     /// Threads that have a place, or are called to take one.
     at_work: usize,
     /// Those of them that wait for events.
@@ -83,6 +89,8 @@ thread_local! {
     static HERE: RefCell<Option<Here>> = const { RefCell::new(None) };
     /// When this thread began to poll its task.
     static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// Whom that task is charged to.
+    static ACCOUNT: RefCell<Option<Arc<Account>>> = const { RefCell::new(None) };
     /// Bytes that the task has read since.
     static READ: Cell<usize> = const { Cell::new(0) };
     static STEPS_ASIDE: Cell<u64> = const { Cell::new(0) };
@@ -91,6 +99,11 @@ thread_local! {
 /// The pool that this thread belongs to.
 pub(super) fn current() -> Option<Arc<Pool>> {
     HERE.with_borrow(|here| here.as_ref().map(|here| Arc::clone(&here.pool)))
+}
+
+/// The account of the task that this thread polls, or a new one.
+pub(super) fn account() -> Arc<Account> {
+    ACCOUNT.with_borrow(|account| account.clone().unwrap_or_default())
 }
 
 pub(super) fn is_here() -> bool {
@@ -165,6 +178,15 @@ struct Look {
 }
 
 impl State {
+    fn has_free_place(&self, pool: &Pool) -> bool {
+        self.at_work < pool.places + usize::from(self.extra.is_open())
+    }
+
+    /// Tells whether a thread may take the next task while `busy` others are at work.
+    fn may_take(&mut self, pool: &Pool, busy: usize) -> bool {
+        busy < pool.places || self.queue.is_next_owed()
+    }
+
     /// A thread has looked for events.
     fn come_back(&mut self, look: &Look) {
         self.waiting -= usize::from(look.waited);
@@ -184,7 +206,8 @@ impl State {
     /// Has another thread look after the queue, if there is a place for one.
     fn call_help(&mut self, pool: &Pool) -> Help {
         if self.waiting > 0 {
-            return if std::mem::replace(&mut self.is_rung, true) {
+            let is_useless = !self.may_take(pool, self.at_work - self.waiting);
+            return if is_useless || std::mem::replace(&mut self.is_rung, true) {
                 Help::None
             } else {
                 Help::Ring
@@ -195,7 +218,7 @@ impl State {
 
     /// Fills a place that is free.
     fn call_spare(&mut self, pool: &Pool) -> Help {
-        if self.at_work >= pool.places || self.has_ended {
+        if !self.has_free_place(pool) || self.has_ended {
             return Help::None;
         }
         if self.resting > self.calls {
@@ -248,9 +271,14 @@ impl Pool {
         started.map(drop)
     }
 
-    pub(super) fn spawn(pool: &Arc<Self>, future: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn(
+        pool: &Arc<Self>,
+        account: Arc<Account>,
+        future: impl Future<Output = ()> + Send + 'static,
+    ) {
         let own = Arc::clone(pool);
-        let (task, handle) = async_task::spawn(future, move |task| Self::push(&own, task, false));
+        let builder = async_task::Builder::new().metadata(account);
+        let (task, handle) = builder.spawn(|_| future, move |task| Self::push(&own, task, false));
         handle.detach();
         Self::push(pool, task, true);
     }
@@ -258,7 +286,7 @@ impl Pool {
     /// Puts a task behind the others, or before them if it goes on with work that has taken long:
     /// a long answer is sent before the next one is made. A reader goes behind the requests that it
     /// has read, so that they find their data in the processor's cache.
-    fn push(pool: &Arc<Self>, task: Runnable, is_new: bool) {
+    fn push(pool: &Arc<Self>, task: Task, is_new: bool) {
         let began = BEGAN.get();
         let was_long = began.is_some_and(|began| began.elapsed() >= LONG);
         let mut state = pool.state.lock();
@@ -268,10 +296,9 @@ impl Pool {
             drop(task);
             return;
         }
-        if was_long && !is_new && READ.get() == 0 {
-            state.queue.push_front(task);
-        } else {
-            state.queue.push_back(task);
+        let is_first = was_long && !is_new && READ.get() == 0;
+        if state.queue.push(task, is_first) {
+            state.extra.note_light_connection();
         }
         // A thread that has a place goes on with it itself.
         if has_place() {
@@ -321,7 +348,8 @@ impl Pool {
 
     /// Carries tasks out while this thread has a place; false when the pool has ended.
     fn work(self: &Arc<Self>, member: &Member) -> bool {
-        let (mut tasks, mut was_long) = (0, false);
+        // Since the last look for events: the tasks, their time, and the time of the last one.
+        let (mut tasks, mut spent, mut took) = NO_TASKS;
         let mut looked = None;
         loop {
             let mut state = self.state.lock();
@@ -333,21 +361,19 @@ impl Pool {
             if state.has_ended {
                 return false;
             }
-            if !member.has_place.load(Ordering::Acquire) {
-                if state.at_work >= self.places {
-                    self.leave_rest(state, member);
-                    return true;
-                }
-                state.at_work += 1;
-                member.has_place.store(true, Ordering::Release);
-                is_news = true;
+            state.extra.note_task(took);
+            is_news |= !member.has_place.load(Ordering::Acquire);
+            if !self.keep_place(&mut state, member) {
+                self.leave_rest(state, member);
+                return true;
             }
-            let task = if tasks < TASKS_PER_LOOK {
-                state.queue.pop_front()
-            } else {
-                None
-            };
-            let left = state.queue.len();
+            let (was_long, busy) = (took >= LONG, state.at_work - state.waiting - 1);
+            let may_take = state.may_take(self, busy);
+            let must_look = tasks >= TASKS_PER_LOOK || (spent >= VERY_LONG && state.waiting == 0);
+            let task = (may_take && !must_look)
+                .then(|| state.queue.pop())
+                .flatten();
+            let left = if may_take { state.queue.len() } else { 0 };
             let is_done = task.is_none() && left == 0;
             // Only while another thread hears of all else.
             let lingers = is_done && state.waiting > 0 && member.to_watch.lock().len() == 1;
@@ -359,7 +385,9 @@ impl Pool {
             } else {
                 Help::None
             };
+            let is_crowded = state.extra.is_open();
             drop(state);
+            smb_backend::use_short_time_slices(is_crowded);
             if is_news {
                 self.alarm.wake();
             }
@@ -368,20 +396,32 @@ impl Pool {
             }
             Self::help(self, help);
             if let Some(task) = task {
-                was_long = member.poll(task);
-                tasks += 1;
+                took = member.poll(task);
+                if is_crowded {
+                    extra_place::give_way(took);
+                }
+                (tasks, spent) = (tasks + 1, spent + took);
             } else if lingers {
                 self.linger(member);
-                (tasks, was_long) = (0, false);
+                (tasks, spent, took) = NO_TASKS;
             } else {
                 self.watch_now(member);
                 looked = Some(Look {
                     waited: waits,
                     rung: self.events.wait(waits),
                 });
-                (tasks, was_long) = (0, false);
+                (tasks, spent, took) = NO_TASKS;
             }
         }
+    }
+
+    /// Tells whether there is a place for a thread, which then has it.
+    fn keep_place(&self, state: &mut State, member: &Member) -> bool {
+        state.at_work -= usize::from(member.has_place.load(Ordering::Acquire));
+        let has_place = state.has_free_place(self);
+        state.at_work += usize::from(has_place);
+        member.has_place.store(has_place, Ordering::Release);
+        has_place
     }
 
     /// Gives the client that this thread has served a moment for its next request.
@@ -449,12 +489,7 @@ impl Pool {
         if member.has_place.load(Ordering::Acquire) {
             return;
         }
-        let mut state = self.state.lock();
-        if state.at_work < self.places {
-            state.at_work += 1;
-            member.has_place.store(true, Ordering::Release);
-        }
-        drop(state);
+        self.keep_place(&mut self.state.lock(), member);
         self.alarm.wake();
     }
 
@@ -483,11 +518,17 @@ impl Pool {
     /// whether anything goes on.
     pub(super) fn look_after_places(self: &Arc<Self>) -> bool {
         let mut state = self.state.lock();
+        state.extra.count_look();
         let is_busy = state.waiting < state.at_work || !state.queue.is_empty();
         let help = state.take_over(self);
         drop(state);
         Self::help(self, help);
         is_busy
+    }
+
+    /// Keeps the extra place open: a thread is busy with one task for long.
+    pub(super) fn keep_extra_place(&self) {
+        self.state.lock().extra.note_running_task();
     }
 
     pub(super) fn members(&self) -> Vec<Arc<Member>> {
@@ -512,9 +553,11 @@ impl Pool {
 }
 
 impl Member {
-    /// Polls a task; tells whether that took long.
-    fn poll(&self, task: Runnable) -> bool {
-        let began = Instant::now();
+    /// Polls a task, and gives the time that it is charged with. Sleeping without a place keeps no
+    /// other task waiting.
+    fn poll(&self, task: Task) -> Duration {
+        let (began, steps_aside) = (Instant::now(), STEPS_ASIDE.get());
+        ACCOUNT.set(Some(Arc::clone(task.metadata())));
         BEGAN.set(Some(began));
         READ.set(0);
         self.polls.fetch_add(1, Ordering::AcqRel);
@@ -522,7 +565,14 @@ impl Member {
         let _ = catch_unwind(AssertUnwindSafe(|| task.run()));
         self.polls.fetch_add(1, Ordering::AcqRel);
         BEGAN.set(None);
-        began.elapsed() >= LONG
+        let has_slept = STEPS_ASIDE.get() != steps_aside || !self.has_place.load(Ordering::Acquire);
+        let took = began
+            .elapsed()
+            .min(if has_slept { LONG } else { Duration::MAX });
+        if let Some(account) = ACCOUNT.take() {
+            account.charge(took);
+        }
+        took
     }
 }
 

@@ -3,7 +3,11 @@
 use std::{
     io::{Read as _, Write as _},
     net::{TcpListener, TcpStream},
-    sync::{Arc, Barrier, mpsc},
+    sync::{
+        Arc, Barrier,
+        atomic::{AtomicBool, Ordering},
+        mpsc,
+    },
     time::Duration,
 };
 
@@ -158,6 +162,24 @@ fn a_client_that_waits_for_each_answer_gets_each() {
         client.read_exact(&mut answer).unwrap();
         assert_eq!(answer, [byte]);
     }
+}
+
+#[test]
+fn a_connection_that_keeps_every_thread_busy_holds_no_other_up() {
+    let (_runtime, executor) = start(1, 4);
+    let (is_served, (told, hear)) = (Arc::new(AtomicBool::new(false)), mpsc::channel());
+    let (sees, tells) = (Arc::clone(&is_served), told.clone());
+    executor.spawner().spawn(async move {
+        tells.send("busy").unwrap();
+        while !sees.load(Ordering::Acquire) {
+            std::thread::yield_now();
+        }
+    });
+    assert_eq!(hear.recv_timeout(LONG), Ok("busy"));
+    (executor.spawner()).spawn(async move { told.send("served").unwrap() });
+    let heard = hear.recv_timeout(LONG);
+    is_served.store(true, Ordering::Release);
+    assert_eq!(heard, Ok("served"));
 }
 
 #[test]

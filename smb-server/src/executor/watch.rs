@@ -1,8 +1,8 @@
 //! Finds threads that sleep in a call, and has others take their places.
 //!
 //! A thread counts as asleep when it is in the same poll at two looks, and the kernel says that it
-//! does not run. One that is busy keeps its place, however long that takes: another one would only
-//! get in its way. So does one that a busy machine does not let run.
+//! does not run. One that is busy keeps its place, however long that takes, and so does one that a
+//! busy machine does not let run. The pool's extra place then serves the other connections.
 
 use std::{
     collections::BTreeMap,
@@ -85,6 +85,8 @@ pub(super) fn run(pool: &Arc<Pool>) {
             pool.watch_now(member);
             if sleeps(member.thread) {
                 pool.leave_place(member, poll);
+            } else {
+                pool.keep_extra_place();
             }
         }
         before = now;

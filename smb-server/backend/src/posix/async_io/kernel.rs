@@ -119,6 +119,7 @@ impl Context {
             let context: &'static Self = Box::leak(Box::new(Self::new(REQUESTS_MAX)?));
             let thread = std::thread::Builder::new().name("aio-events".to_owned());
             thread.spawn(move || {
+                crate::use_short_time_slices(true);
                 loop {
                     context.complete_some(true);
                 }

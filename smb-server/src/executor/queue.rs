@@ -1,0 +1,211 @@
+//! The tasks that wait for a thread. The connection that has used the least thread time goes first
+//! (start-time fair queueing), and its own tasks keep their order.
+
+use std::{
+    cmp::Ordering as Order,
+    collections::{BinaryHeap, VecDeque, binary_heap::PeekMut},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+
+/// The most thread time, in ns, that an idle connection saves up: enough for a large request.
+const CREDIT_MAX: u64 = 5_000_000;
+
+pub(super) type Task = async_task::Runnable<Arc<Account>>;
+
+/// What the tasks of one connection share.
+#[derive(Default)]
+pub(super) struct Account {
+    /// Its thread time in ns, on the scale of [`Queue::clock`].
+    used: AtomicU64,
+    /// Locked only by the queue.
+    tasks: Mutex<VecDeque<Task>>,
+}
+
+impl Account {
+    pub(super) fn charge(&self, time: Duration) {
+        let ns = u64::try_from(time.as_nanos()).unwrap_or(CREDIT_MAX);
+        self.used.fetch_add(ns, Ordering::Relaxed);
+    }
+}
+
+/// An account that has tasks, with the time that it had used when it was last looked at.
+struct Turn(u64, Arc<Account>);
+
+impl Ord for Turn {
+    fn cmp(&self, other: &Self) -> Order {
+        other.0.cmp(&self.0)
+    }
+}
+
+impl PartialOrd for Turn {
+    fn partial_cmp(&self, other: &Self) -> Option<Order> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Turn {
+    fn eq(&self, other: &Self) -> bool {
+        self.0 == other.0
+    }
+}
+
+impl Eq for Turn {}
+
+pub(super) struct Queue {
+    turns: BinaryHeap<Turn>,
+    /// The time that a connection has used which has always had work.
+    clock: u64,
+    len: usize,
+}
+
+impl Default for Queue {
+    fn default() -> Self {
+        Self {
+            turns: BinaryHeap::new(),
+            clock: CREDIT_MAX,
+            len: 0,
+        }
+    }
+}
+
+impl Queue {
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Puts a task behind the others of its connection, or before them. Tells whether the connection
+    /// has saved up all the time that it may.
+    pub(super) fn push(&mut self, task: Task, is_first: bool) -> bool {
+        let account = Arc::clone(task.metadata());
+        let mut tasks = account.tasks.lock();
+        let was_idle = tasks.is_empty();
+        if is_first {
+            tasks.push_front(task);
+        } else {
+            tasks.push_back(task);
+        }
+        drop(tasks);
+        self.len += 1;
+        if !was_idle {
+            return false;
+        }
+        let least = self.clock - CREDIT_MAX;
+        let used = account.used.fetch_max(least, Ordering::Relaxed);
+        self.turns.push(Turn(used.max(least), account));
+        used < least
+    }
+
+    /// The turn of the connection that has used least. Its tasks are charged while it waits.
+    fn first(&mut self) -> Option<PeekMut<'_, Turn>> {
+        loop {
+            let mut turn = self.turns.peek_mut()?;
+            let used = turn.1.used.load(Ordering::Relaxed);
+            if used == turn.0 {
+                break;
+            }
+            turn.0 = used;
+        }
+        self.turns.peek_mut()
+    }
+
+    /// Tells whether the next task is of a connection that has used less than its share.
+    pub(super) fn is_next_owed(&mut self) -> bool {
+        let clock = self.clock;
+        self.first().is_some_and(|turn| turn.0 < clock)
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Task> {
+        let turn = self.first()?;
+        let (used, mut tasks) = (turn.0, turn.1.tasks.lock());
+        let (task, is_last) = (tasks.pop_front(), tasks.is_empty());
+        drop(tasks);
+        if is_last {
+            PeekMut::pop(turn);
+        } else {
+            drop(turn);
+        }
+        (self.clock, self.len) = (self.clock.max(used), self.len - 1);
+        task
+    }
+}
+
+/// A task refers to its account, which holds the task.
+impl Drop for Queue {
+    fn drop(&mut self) {
+        while self.pop().is_some() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    fn fill(queue: &mut Queue, account: &Arc<Account>, tasks: usize) {
+        for _ in 0..tasks {
+            let builder = async_task::Builder::new().metadata(Arc::clone(account));
+            let (task, handle) = builder.spawn(|_| async {}, drop::<Task>);
+            handle.detach();
+            queue.push(task, false);
+        }
+    }
+
+    /// Runs tasks, each as long as its account says; gives the number that each account has had.
+    fn run<const N: usize>(
+        queue: &mut Queue,
+        accounts: [(&Arc<Account>, Duration); N],
+        tasks: usize,
+    ) -> [usize; N] {
+        let mut counts = [0; N];
+        for _ in 0..tasks {
+            let task = queue.pop().unwrap();
+            let is_its = |(account, _): &(&Arc<_>, _)| Arc::ptr_eq(account, task.metadata());
+            let at = accounts.iter().position(is_its).unwrap();
+            task.metadata().charge(accounts[at].1);
+            counts[at] += 1;
+        }
+        counts
+    }
+
+    #[test]
+    fn busy_connections_get_equal_time() {
+        let (mut queue, long, short) = (Queue::default(), Arc::default(), Arc::default());
+        fill(&mut queue, &long, 200);
+        fill(&mut queue, &short, 200);
+        let counts = run(&mut queue, [(&long, 10 * MS), (&short, MS)], 110);
+        assert_eq!(counts, [10, 100]);
+        assert!(!queue.is_next_owed());
+        assert_eq!(queue.len(), 290);
+    }
+
+    #[test]
+    fn an_idle_connection_goes_first_until_its_credit_is_used() {
+        let (mut queue, busy, idle) = (Queue::default(), Arc::default(), Arc::default());
+        fill(&mut queue, &busy, 200);
+        run(&mut queue, [(&busy, MS)], 100);
+        fill(&mut queue, &idle, 200);
+        assert!(queue.is_next_owed());
+        let accounts = [(&busy, MS), (&idle, MS)];
+        assert_eq!(run(&mut queue, accounts, 6), [0, 6]);
+        assert_eq!(run(&mut queue, accounts, 20), [10, 10]);
+    }
+
+    #[test]
+    fn a_dropped_queue_frees_its_tasks() {
+        let (mut queue, account) = (Queue::default(), Arc::default());
+        fill(&mut queue, &account, 3);
+        drop(queue);
+        assert_eq!(Arc::strong_count(&account), 1);
+    }
+}
