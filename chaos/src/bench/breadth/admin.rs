@@ -30,7 +30,7 @@ const FILES: u32 = 50;
 
 /// Commands, with those that undo them. `DIR` is a directory of the bench, and `N` a new number.
 /// The second text has the arguments of `smbstatus` for the same list.
-const COMMANDS: [(&str, Option<&str>); 37] = [
+const COMMANDS: [(&str, Option<&str>); 40] = [
     ("status", None),
     ("doctor", None),
     ("failovers", None),
@@ -80,6 +80,12 @@ const COMMANDS: [(&str, Option<&str>); 37] = [
     ("audit files", None),
     ("support-bundle --output DIR/N.tar.gz", None),
     ("dns --zone example.com", None),
+    (
+        "snapshot schedule share0 --method copies; snapshot create share0",
+        None,
+    ),
+    ("node drain 3 --wait 0; node undrain 3", None),
+    ("node lead 1; node lead 2", None),
 ];
 
 const PAGES: [&str; 14] = [

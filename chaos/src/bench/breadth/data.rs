@@ -3,6 +3,9 @@
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use smb_proto::fsctl::offload::{
+    OffloadReadRequest, OffloadReadResponse, OffloadWriteRequest, OffloadWriteResponse,
+};
 use smb_proto::fsctl::{CopychunkChunk, code};
 use smb_proto::info::FileClass;
 use smb_types::CreateDisposition;
@@ -65,6 +68,40 @@ pub(super) async fn copy(scene: &mut Scene<'_>) -> Result<()> {
         length,
     });
     copy_chunks(&scene.tree, from, to, chunks.collect(), ONCE).await?;
+    scene.close(from).await?;
+    scene.close(to).await
+}
+
+pub(super) async fn copy_by_token(scene: &mut Scene<'_>) -> Result<()> {
+    let from = scene.open(FILE, READ, CreateDisposition::Open).await?;
+    let to = scene
+        .open("copy", ALL, CreateDisposition::OverwriteIf)
+        .await?;
+    let copy_length = u64::from(scene.size) << 10;
+    (scene.set(to, FileClass::EndOfFile, copy_length.to_le_bytes().to_vec())).await?;
+    let read = OffloadReadRequest {
+        size: 32,
+        time_to_live_ms: 0,
+        file_offset: 0,
+        copy_length,
+    };
+    let output = (scene
+        .tree
+        .fsctl(from, code::OFFLOAD_READ, &read.to_bytes(), ONCE))
+    .await?;
+    let write = OffloadWriteRequest {
+        size: 544,
+        file_offset: 0,
+        copy_length,
+        transfer_offset: 0,
+        token: OffloadReadResponse::decode(&output)?.token,
+    };
+    let output = (scene
+        .tree
+        .fsctl(to, code::OFFLOAD_WRITE, &write.to_bytes(), ONCE))
+    .await?;
+    let written = OffloadWriteResponse::decode(&output)?.length_written;
+    ensure!(written == copy_length, "{written} bytes were copied");
     scene.close(from).await?;
     scene.close(to).await
 }

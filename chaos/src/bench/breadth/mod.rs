@@ -11,6 +11,7 @@ mod names;
 mod rows;
 mod scene;
 mod sharing;
+mod witness;
 
 use std::path::{Path, PathBuf};
 

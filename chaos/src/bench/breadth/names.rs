@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use smb_proto::context::{CreateContextRequest, UnknownContext};
 use smb_proto::info::{DirectoryClass, FileClass, FileRenameInformation, RenameFlags};
+use smb_proto::{message::query_info::InfoType, posix};
 use smb_types::{AccessMask, CreateDisposition, CreateOptions, FileId, NtStatus};
 
 use super::scene::{ALL, ONCE, READ, Scene};
@@ -58,6 +59,22 @@ pub(super) async fn write_and_delete(scene: &mut Scene<'_>) -> Result<()> {
     let name = format!("new {}.txt", scene.done);
     scene.write(&name).await?;
     remove(&scene.tree, &scene.path(&name)).await
+}
+
+/// Makes a file, reads its Unix attributes and unlinks it, as a Linux mount with `posix` does.
+pub(super) async fn as_unix(scene: &mut Scene<'_>) -> Result<()> {
+    let mut request = plan(&scene.path("new"), ALL, CreateDisposition::Create).request();
+    (request.contexts).push(CreateContextRequest::Unknown(UnknownContext {
+        name: posix::TAG.to_vec(),
+        data: 0o644_u32.to_le_bytes().to_vec(),
+    }));
+    let file = scene.tree.create(&request, ONCE).await?.file_id;
+    (scene
+        .tree
+        .query_info(file, InfoType::File, posix::CLASS, 4096, ONCE))
+    .await?;
+    scene.set(file, FileClass::Disposition, vec![1]).await?;
+    scene.close(file).await
 }
 
 pub(super) async fn read(scene: &mut Scene<'_>) -> Result<()> {

@@ -3,7 +3,7 @@
 use futures::future::LocalBoxFuture;
 
 use super::scene::Scene;
-use super::{data, metadata, names, sharing};
+use super::{data, metadata, names, sharing, witness};
 
 /// A share with some features.
 #[derive(Clone, Copy)]
@@ -60,9 +60,11 @@ const VERSIONS: Share = share(
 );
 const DFS: Share = share("dfs", &["dfs-root=on"], Some("msdfs root = yes"));
 const HOMES: Share = share("own", &["home-folders=on"], None);
+const TOKENS: Share = share("tokens", &[], None);
+const POSIX: Share = share("unix", &["posix=on"], Some("smb3 unix extensions = yes"));
 
-pub(super) const SHARES: [Share; 11] = [
-    OFFICE, CA, BIN, FILTERED, AUDITED, LIMITED, LOCAL, MAC, VERSIONS, DFS, HOMES,
+pub(super) const SHARES: [Share; 13] = [
+    OFFICE, CA, BIN, FILTERED, AUDITED, LIMITED, LOCAL, MAC, VERSIONS, DFS, HOMES, TOKENS, POSIX,
 ];
 
 /// What the size of a row is.
@@ -151,4 +153,8 @@ pub(super) const ROWS: &[Row] = rows! {
     "previous versions", VERSIONS, Job 1 "snapshots", metadata::add_snapshots, metadata::versions;
     "DFS referral", DFS, Beside 1 "links", metadata::add_links, metadata::referral;
     "home folder logon", HOMES, Beside 200 "homes", sharing::add_homes, sharing::log_on;
+    "ODX copy", TOKENS, Job 64 "KiB", data::upload, data::copy_by_token;
+    "POSIX: new file, deleted", POSIX, Beside 200 "names", names::fill, names::as_unix;
+    "witness registration", CA, Beside 2 "clients", witness::add_clients, witness::come_and_go;
+    "witness: client moved", CA, Beside 2 "clients", witness::add_clients, witness::move_client;
 };

@@ -14,7 +14,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::Server;
 use super::rows::Row;
 use crate::bench::{Target, files::plan, opens::tree, smbd::make_public};
-use crate::client::{DirectoryWatch, OpenPlan, Tree, Try, random};
+use crate::client::{DirectoryWatch, Listener, OpenPlan, Tree, Try, random};
 
 pub(super) const ONCE: Try = Try {
     replay: false,
@@ -41,6 +41,7 @@ pub(super) struct Scene<'a> {
     pub(super) others: Vec<Tree>,
     pub(super) breaks: Option<UnboundedReceiver<OplockBreakResponse>>,
     pub(super) watches: Vec<DirectoryWatch>,
+    pub(super) listeners: Vec<Listener>,
 }
 
 impl<'a> Scene<'a> {
@@ -62,6 +63,7 @@ impl<'a> Scene<'a> {
             others: Vec::new(),
             breaks: None,
             watches: Vec::new(),
+            listeners: Vec::new(),
         };
         make_public(&scene.on_disk())?;
         (row.prepare)(&mut scene).await?;
