@@ -55,6 +55,9 @@ struct Held {
     attached_at: u64,
     /// The place in the history at which its CREATE was first sent.
     opened_at: u64,
+    /// It has lost its write cache while it was disconnected, which only a resilient handle survives.
+    /// Its changes fail after another client's (docs/design/opens.md, Changes that a client has missed).
+    may_be_stale: bool,
 }
 
 pub(super) struct Client<'a> {

@@ -192,6 +192,17 @@ impl Client<'_> {
             self.recorder.note(format_args!("{path:.40}: {error}"));
             return End::Answered(output, None);
         }
+        let may_be_stale = self.held_of(input).is_some_and(|it| it.may_be_stale);
+        if may_be_stale && error.status() == Some(NtStatus::FILE_INVALID) {
+            self.recorder.note(format_args!("{path:.40}: {error}"));
+            // An earlier try may have had its effect.
+            let output = if again.replay {
+                Output::Unknown
+            } else {
+                Output::Excused
+            };
+            return End::Answered(output, None);
+        }
         let is_close = matches!(input, Input::Through(_, Request::Close));
         if is_close && again.replay && error.status() == Some(NtStatus::FILE_CLOSED) {
             return End::Answered(Output::Done, None);
@@ -297,6 +308,7 @@ impl Client<'_> {
                     is_inner: planned.is_inner,
                     alive: pending.began.0..recorder.now(),
                     away_since: None,
+                    may_be_stale: false,
                 });
             }
             (Input::Through(handle, Request::Close), _) => {

@@ -71,9 +71,12 @@ impl Client<'_> {
     /// Reclaims the handles, and replays the requests. None: this session is given up, too.
     pub(super) async fn resume(&mut self, link: &mut Link) -> Option<()> {
         for at in (0..self.handles.len()).rev() {
+            let granted = &self.handles[at].granted;
+            let had_cache = granted.promise == Promise::Resilient && granted.caches_writes;
             match self.reclaim(link, at).await? {
                 Ok(()) => {
                     let held = &mut self.handles[at];
+                    held.may_be_stale |= had_cache && !held.granted.caches_writes;
                     link.got(&held.granted);
                     (held.away_since, held.attached_at) = (None, self.recorder.now());
                     let kind = format!("Reclaim{:?}", held.granted.promise);
