@@ -34,12 +34,18 @@ impl Account {
     }
 }
 
-/// An account that has tasks, with the time that it had used when it was last looked at.
-struct Turn(u64, Arc<Account>);
+/// An account that has tasks.
+struct Turn {
+    /// The time that it had used when it was last looked at.
+    used: u64,
+    /// Of equal ones, the earlier goes first.
+    number: u64,
+    account: Arc<Account>,
+}
 
 impl Ord for Turn {
     fn cmp(&self, other: &Self) -> Order {
-        other.0.cmp(&self.0)
+        (other.used, other.number).cmp(&(self.used, self.number))
     }
 }
 
@@ -51,7 +57,7 @@ impl PartialOrd for Turn {
 
 impl PartialEq for Turn {
     fn eq(&self, other: &Self) -> bool {
-        self.0 == other.0
+        self.number == other.number
     }
 }
 
@@ -62,6 +68,7 @@ pub(super) struct Queue {
     /// The time that a connection has used which has always had work.
     clock: u64,
     len: usize,
+    last_number: u64,
 }
 
 impl Default for Queue {
@@ -70,6 +77,7 @@ impl Default for Queue {
             turns: BinaryHeap::new(),
             clock: CREDIT_MAX,
             len: 0,
+            last_number: 0,
         }
     }
 }
@@ -101,7 +109,12 @@ impl Queue {
         }
         let least = self.clock - CREDIT_MAX;
         let used = account.used.fetch_max(least, Ordering::Relaxed);
-        self.turns.push(Turn(used.max(least), account));
+        self.last_number += 1;
+        self.turns.push(Turn {
+            used: used.max(least),
+            number: self.last_number,
+            account,
+        });
         used < least
     }
 
@@ -109,11 +122,11 @@ impl Queue {
     fn first(&mut self) -> Option<PeekMut<'_, Turn>> {
         loop {
             let mut turn = self.turns.peek_mut()?;
-            let used = turn.1.used.load(Ordering::Relaxed);
-            if used == turn.0 {
+            let used = turn.account.used.load(Ordering::Relaxed);
+            if used == turn.used {
                 break;
             }
-            turn.0 = used;
+            turn.used = used;
         }
         self.turns.peek_mut()
     }
@@ -121,12 +134,12 @@ impl Queue {
     /// Tells whether the next task is of a connection that has used less than its share.
     pub(super) fn is_next_owed(&mut self) -> bool {
         let clock = self.clock;
-        self.first().is_some_and(|turn| turn.0 < clock)
+        self.first().is_some_and(|turn| turn.used < clock)
     }
 
     pub(super) fn pop(&mut self) -> Option<Task> {
         let turn = self.first()?;
-        let (used, mut tasks) = (turn.0, turn.1.tasks.lock());
+        let (used, mut tasks) = (turn.used, turn.account.tasks.lock());
         let (task, is_last) = (tasks.pop_front(), tasks.is_empty());
         drop(tasks);
         if is_last {
