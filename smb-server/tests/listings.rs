@@ -117,3 +117,37 @@ async fn a_name_that_gets_another_spelling_during_a_listing_is_listed_once() {
     }
     assert_eq!(listed, [".", "..", "a", "b", "C"]);
 }
+
+#[tokio::test]
+async fn access_based_enumeration_omits_nothing_while_its_folder_has_another_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = crate::rig::requests::on_disk(directory.path());
+    rig.set_share("plain", |settings| settings.access_based_enumeration = true);
+    let mut client = Machine::new(&rig, 1, "plain").await;
+    let folder = client
+        .open(&crate::rig::machine::folder(plain("old")))
+        .await;
+    let file = client.open(&plain(r"old\report")).await;
+    client.close(file).await;
+    let request = QueryDirectoryRequest {
+        information_class: 60,
+        flags: QueryDirectoryFlags::RETURN_SINGLE_ENTRY,
+        file_index: 0,
+        file_id: folder,
+        pattern: "*".to_owned(),
+        output_buffer_length: 4096,
+    };
+    let next = async |client: &mut Machine| {
+        let request = body(|out| request.encode(out));
+        let answer = client.ask(Command::QueryDirectory, request).await;
+        answer.0.status()
+    };
+    for _dot in 0..2 {
+        assert_eq!(next(&mut client).await, NtStatus::SUCCESS);
+    }
+    let [old, new] = ["old", "new"].map(|name| directory.path().join(name));
+    std::fs::rename(&old, &new).unwrap();
+    assert_eq!(next(&mut client).await, NtStatus::OBJECT_NAME_NOT_FOUND);
+    std::fs::rename(&new, &old).unwrap();
+    assert_eq!(client.find(folder, "*").await[0].file_name, "report");
+}

@@ -55,10 +55,17 @@ pub(crate) async fn handle(ctx: &mut RequestContext) -> Result<Response, Refusal
     }
     fs::journal::lookup::for_listing(ctx, &open, &request.pattern).await?;
     let class = (class, is_posix);
-    let mut response = fs::inspect(ctx, &open, FileOp::List, |directory| {
-        answer(ctx, &open, directory, &request, class)
-    })
-    .await;
+    let mut retries = location::Retries::default();
+    let mut response = loop {
+        let list = |directory: &_| answer(ctx, &open, directory, &request, class);
+        let refusal = match fs::inspect(ctx, &open, FileOp::List, list).await {
+            Ok(response) => break Ok(response),
+            Err(refusal) => refusal,
+        };
+        if let Err(refusal) = retries.after(ctx, &open, refusal).await {
+            break Err(refusal);
+        }
+    };
     Box::pin(listing_position::record(ctx, &open, response.as_mut().ok())).await?;
     response
 }
@@ -157,7 +164,10 @@ impl Listing<'_> {
             cursor.resume(self.directory.as_ref())?;
         }
         let from = listing_position::of(self.open, enumeration);
-        let result = self.fill(enumeration, request, class);
+        let result = match self.asker.hides_unreadable() {
+            true => self.fill_by_path(enumeration, request, class),
+            false => self.fill(enumeration, request, class),
+        };
         if let Source::All(cursor) = &mut enumeration.source {
             cursor.pause();
         }
@@ -165,6 +175,29 @@ impl Listing<'_> {
         listing_position::note(self.open, is_new.then_some(&request.pattern), from, to);
         if result.is_ok() {
             *self.open.optional().listed_by.lock() = Some(listing_position::request_id(ctx));
+        }
+        result
+    }
+
+    /// Permissions are looked up by path. If the directory has been renamed, its entries would be
+    /// hidden, or judged as those of another one: the listing then stays where it was.
+    fn fill_by_path(
+        &self,
+        enumeration: &mut Enumeration,
+        request: &QueryDirectoryRequest,
+        class: DirectoryClass,
+    ) -> Result<(Vec<u8>, NtStatus), Refusal> {
+        let links = &self.open.optional().links_to_list;
+        let before = (
+            enumeration.clone_place(),
+            enumeration.found,
+            links.lock().clone(),
+        );
+        let result = self.fill(enumeration, request, class);
+        if let Err(refusal) = location::check_path(self.open, self.path, self.open.file) {
+            enumeration.go_back(before.0);
+            (enumeration.found, *links.lock()) = (before.1, before.2);
+            return Err(refusal);
         }
         result
     }
@@ -271,11 +304,13 @@ impl Listing<'_> {
             Source::All(Box::new(cursor))
         } else {
             // One look instead of a snapshot of what may be a large directory.
-            Source::One(
-                self.view
-                    .find_entry(self.asker, (self.directory.as_ref(), self.path), text)
-                    .map(Box::new),
-            )
+            let directory = (self.directory.as_ref(), self.path);
+            let entry = self.view.find_entry(self.asker, directory, text);
+            if entry.is_none() {
+                // It may have been renamed since the check.
+                location::check_path(self.open, self.path, self.open.file)?;
+            }
+            Source::One(entry.map(Box::new))
         };
         let dots_given = if pattern.has_wildcards() { 0 } else { 2 };
         Ok(Enumeration {
