@@ -5,7 +5,7 @@
 //! processors stays the same. Linux before 6.12 ignores the length.
 #![allow(
     unsafe_code,
-    reason = "neither rustix nor the C library wraps these calls"
+    reason = "neither rustix nor the libc crate wraps these calls"
 )]
 
 use std::{cell::Cell, io};

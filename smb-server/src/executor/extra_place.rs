@@ -2,7 +2,8 @@
 //! only connections that have used less than their share.
 //!
 //! It costs the busy connections up to a fifth of their rate. So it is open only while a connection
-//! with little work would wait for long tasks of others.
+//! with little work would wait for long tasks of others, or while one task runs for more than a
+//! look of the watch.
 
 use std::time::Duration;
 

@@ -283,9 +283,9 @@ impl Pool {
         Self::push(pool, task, true);
     }
 
-    /// Puts a task behind the others, or before them if it goes on with work that has taken long:
-    /// a long answer is sent before the next one is made. A reader goes behind the requests that it
-    /// has read, so that they find their data in the processor's cache.
+    /// Puts a task behind the others of its connection, or before them if it goes on with work that
+    /// has taken long: a long answer is sent before the next one is made. A reader goes behind the
+    /// requests that it has read, so that they find their data in the processor's cache.
     fn push(pool: &Arc<Self>, task: Task, is_new: bool) {
         let began = BEGAN.get();
         let was_long = began.is_some_and(|began| began.elapsed() >= LONG);

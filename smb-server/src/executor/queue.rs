@@ -65,7 +65,7 @@ impl Eq for Turn {}
 
 pub(super) struct Queue {
     turns: BinaryHeap<Turn>,
-    /// The time that a connection has used which has always had work.
+    /// Virtual time: what a connection would have used if it had always had work.
     clock: u64,
     len: usize,
     last_number: u64,
