@@ -218,6 +218,9 @@ impl Mounts {
         ceph.mount_failures
             .lock()
             .retain(|point, _| points.contains(point));
+        ceph.mounted_clients
+            .lock()
+            .retain(|point, _| points.contains(point));
         // Outer mounts come first. Unmounting one of them detaches the mounts inside it.
         let mut detached: Vec<&String> = Vec::new();
         for (point, known) in &mut self.watched {
@@ -240,6 +243,8 @@ impl Mounts {
                 && let Some(seen) = known.examine(ceph, point).await
             {
                 leave_shares_around(ceph, point, &points, seen).await;
+                // The new mount must not be taken for another program's before it is noted.
+                ceph.mounted_clients.lock().remove(point);
                 let done = known.mount(&self.ceph_dir, point, seen).await;
                 detached.extend(done.is_ok().then_some(point));
                 report(ceph, point, seen, done);
@@ -266,7 +271,6 @@ async fn leave_shares_around(ceph: &Ceph, point: &str, points: &[String], seen: 
 }
 
 fn report(ceph: &Ceph, mount_point: &str, before: Seen, done: Result<(), MountError>) {
-    ceph.mounted_clients.lock().remove(mount_point);
     let mut failures = ceph.mount_failures.lock();
     if let Err(error) = done {
         let error = error.to_string();

@@ -184,22 +184,26 @@ impl Ceph {
         self.store.read_barrier().await.ok()?;
         let (failures, outdated) = (self.mount_failures(), self.outdated_mounts());
         let is_replacing = *self.replacement.lock() == Replacement::Runs;
-        let state = |name: &str, point: &String| {
+        let state = |name: &str, storage: &ManagedStorage| {
+            let point = &storage.mount_point;
             let reported = self.mounted_clients.lock().get(point).copied();
-            let own = files::own_mount(&self.directory, name).map(|(client, _)| client);
+            let own = files::own_mount(&self.directory, name);
+            let own = own.filter(|(client, _)| reported == Some(*client));
             match (failures.get(point), outdated.get(point)) {
                 (Some(reason), _) => MountState::Failed(reason.clone()),
                 (None, Some(reason)) => MountState::Outdated(reason.clone()),
                 _ if is_replacing || reported.is_none() => MountState::Mounting,
                 _ if CephClient::mounted_on(point.as_ref()).is_none() => MountState::Mounting,
-                _ if reported == own => MountState::Mounted,
-                _ => MountState::External,
+                _ => match own {
+                    Some((_, it)) if it == files::identity(storage) => MountState::Mounted,
+                    // The mount of a removed storage that had this name.
+                    Some(_) => MountState::Mounting,
+                    None => MountState::External,
+                },
             }
         };
         let all = self.storages();
-        let states = all
-            .iter()
-            .map(|(name, it)| (name.clone(), state(name, &it.mount_point)));
+        let states = all.iter().map(|(name, it)| (name.clone(), state(name, it)));
         Some(states.collect())
     }
 }

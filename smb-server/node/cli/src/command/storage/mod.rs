@@ -5,10 +5,11 @@ mod ceph_output;
 mod rights;
 mod rotate;
 mod users;
+mod wait;
 
 use std::{
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use admin_api::{
@@ -25,6 +26,7 @@ use self::{
     rights::Namespaces,
     rotate::RotateArgs,
     users::{Names, User},
+    wait::wait_for_mounts,
 };
 use super::{
     args::{LookArgs, NameArgs},
@@ -35,8 +37,6 @@ use crate::client::AdminClient;
 
 /// Longest wait for the nodes' first attempts to mount.
 const MOUNT_MAX: Duration = Duration::from_secs(90);
-/// A node may still report a failure with the keys that it had before.
-const FAILURE_MIN: Duration = Duration::from_secs(6);
 const POLL_PAUSE: Duration = Duration::from_millis(300);
 
 /// `storage`.
@@ -139,8 +139,11 @@ pub fn run(command: &StorageCommand) -> Result<(), Failure> {
 }
 
 pub(super) fn named(client: &AdminClient, name: &str) -> Result<StorageView, Failure> {
-    let found = client
-        .call(GetStorage)?
+    find(client.call(GetStorage)?, name)
+}
+
+fn find(views: Vec<StorageView>, name: &str) -> Result<StorageView, Failure> {
+    let found = views
         .into_iter()
         .find(|it| it.name.eq_ignore_ascii_case(name));
     found.ok_or_else(|| {
@@ -316,8 +319,8 @@ impl<'a> Plan<'a> {
             )?
         };
         client.call(PostStorage(&request))?;
-        wait_for_mounts(client, Some(&self.name), MOUNT_MAX, &progress)?;
-        let view = named(client, &self.name)?;
+        let views = wait_for_mounts(client, Some(&self.name), MOUNT_MAX, &progress)?;
+        let view = find(views, &self.name)?;
         if view
             .nodes
             .values()
@@ -351,32 +354,6 @@ fn spinner() -> ProgressBar {
     let progress = ProgressBar::new_spinner().with_message("preparing the keys");
     progress.enable_steady_tick(POLL_PAUSE);
     progress
-}
-
-/// Waits until each node has tried to mount one storage, or all of them, with the present keys.
-fn wait_for_mounts(
-    client: &AdminClient,
-    only: Option<&str>,
-    limit: Duration,
-    progress: &ProgressBar,
-) -> Result<Vec<StorageView>, Failure> {
-    let began = Instant::now();
-    let is_pending = |(_, state): &(&String, &MountState)| match state {
-        MountState::Mounting | MountState::Outdated(_) => began.elapsed() < limit,
-        MountState::Failed(_) | MountState::Unknown(_) => began.elapsed() < FAILURE_MIN,
-        MountState::Mounted | MountState::External => false,
-    };
-    loop {
-        let mut views = client.call(GetStorage)?;
-        views.retain(|it| only.is_none_or(|name| it.name == name));
-        let pending = views.iter().flat_map(|it| &it.nodes).filter(is_pending);
-        let lines = Vec::from_iter(pending.map(|(node, state)| format!("{node}: {state}")));
-        if lines.is_empty() {
-            return Ok(views);
-        }
-        progress.set_message(lines.join("\n  "));
-        std::thread::sleep(POLL_PAUSE);
-    }
 }
 
 pub(super) fn check_mounted(view: &StorageView) -> Result<(), Failure> {
