@@ -120,15 +120,31 @@ async fn a_name_that_gets_another_spelling_during_a_listing_is_listed_once() {
 
 #[tokio::test]
 async fn access_based_enumeration_omits_nothing_while_its_folder_has_another_name() {
+    list_during_a_rename(true, "report").await;
+}
+
+#[tokio::test]
+async fn a_symbolic_link_is_not_omitted_while_its_folder_has_another_name() {
+    list_during_a_rename(false, "link").await;
+}
+
+/// The folder has a file `report`, and a link to it if `first` is another name.
+async fn list_during_a_rename(is_access_based: bool, first: &str) {
     let directory = tempfile::tempdir().unwrap();
     let rig = crate::rig::requests::on_disk(directory.path());
-    rig.set_share("plain", |settings| settings.access_based_enumeration = true);
+    rig.set_share("plain", |settings| {
+        settings.access_based_enumeration = is_access_based;
+    });
     let mut client = Machine::new(&rig, 1, "plain").await;
     let folder = client
         .open(&crate::rig::machine::folder(plain("old")))
         .await;
     let file = client.open(&plain(r"old\report")).await;
     client.close(file).await;
+    let [old, new] = ["old", "new"].map(|name| directory.path().join(name));
+    if first != "report" {
+        std::os::unix::fs::symlink("report", old.join(first)).unwrap();
+    }
     let request = QueryDirectoryRequest {
         information_class: 60,
         flags: QueryDirectoryFlags::RETURN_SINGLE_ENTRY,
@@ -145,9 +161,8 @@ async fn access_based_enumeration_omits_nothing_while_its_folder_has_another_nam
     for _dot in 0..2 {
         assert_eq!(next(&mut client).await, NtStatus::SUCCESS);
     }
-    let [old, new] = ["old", "new"].map(|name| directory.path().join(name));
     std::fs::rename(&old, &new).unwrap();
     assert_eq!(next(&mut client).await, NtStatus::OBJECT_NAME_NOT_FOUND);
     std::fs::rename(&new, &old).unwrap();
-    assert_eq!(client.find(folder, "*").await[0].file_name, "report");
+    assert_eq!(client.find(folder, "*").await[0].file_name, first);
 }

@@ -6,7 +6,10 @@
 //! the link. Paths that leave this module carry those lookup rules, and the backend enforces them
 //! in each call.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use persistence_model::{ShareId, ShareOption};
 use smb_backend::{BackendError, BackendFile, DirEntry, RelPath, name::eq_ignore_case};
@@ -106,6 +109,7 @@ pub(crate) struct TreeView<'a> {
     features: Arc<Features>,
     /// The entry of a symbolic link to a directory is a directory, and keeps the mode of a link.
     lists_junctions: bool,
+    has_followed_link: AtomicBool,
 }
 
 impl<'a> TreeView<'a> {
@@ -114,6 +118,7 @@ impl<'a> TreeView<'a> {
             tree,
             features: tree.share.features(),
             lists_junctions: false,
+            has_followed_link: AtomicBool::new(false),
         }
     }
 
@@ -281,10 +286,16 @@ impl<'a> TreeView<'a> {
         }
         match directory.entry_no_follow(name, with_attributes)? {
             Some(link) if link.metadata.is_symlink() && !path.is_no_follow() => {
+                self.has_followed_link.store(true, Ordering::Relaxed);
                 self.target_of(asker, path, link)
             }
             entry => Ok(entry.or_else(gone)),
         }
+    }
+
+    /// Tells whether [`Self::entry`] has looked for the target of a link, which it does by path.
+    pub(crate) fn has_followed_link(&self) -> bool {
+        self.has_followed_link.load(Ordering::Relaxed)
     }
 
     /// The entry that a name without wildcards finds, in any spelling. Blocks.

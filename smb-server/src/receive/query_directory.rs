@@ -164,10 +164,7 @@ impl Listing<'_> {
             cursor.resume(self.directory.as_ref())?;
         }
         let from = listing_position::of(self.open, enumeration);
-        let result = match self.asker.hides_unreadable() {
-            true => self.fill_by_path(enumeration, request, class),
-            false => self.fill(enumeration, request, class),
-        };
+        let result = self.fill_checked(enumeration, request, class);
         if let Source::All(cursor) = &mut enumeration.source {
             cursor.pause();
         }
@@ -179,9 +176,10 @@ impl Listing<'_> {
         result
     }
 
-    /// Permissions are looked up by path. If the directory has been renamed, its entries would be
-    /// hidden, or judged as those of another one: the listing then stays where it was.
-    fn fill_by_path(
+    /// Permissions, the targets of links and Apple's attributes are looked up by path. If the
+    /// directory has been renamed, they are missing or those of another one: the listing then stays
+    /// where it was.
+    fn fill_checked(
         &self,
         enumeration: &mut Enumeration,
         request: &QueryDirectoryRequest,
@@ -194,7 +192,12 @@ impl Listing<'_> {
             links.lock().clone(),
         );
         let result = self.fill(enumeration, request, class);
-        if let Err(refusal) = location::check_path(self.open, self.path, self.open.file) {
+        let has_used_path = self.asker.hides_unreadable()
+            || self.view.has_followed_link()
+            || matches!(self.layout, Layout::Apple { .. });
+        if has_used_path
+            && let Err(refusal) = location::check_path(self.open, self.path, self.open.file)
+        {
             enumeration.go_back(before.0);
             (enumeration.found, *links.lock()) = (before.1, before.2);
             return Err(refusal);
@@ -293,10 +296,6 @@ impl Listing<'_> {
                 .filter(|name| pattern.matches(name));
             *self.open.optional().links_to_list.lock() = links.map(str::to_owned).collect();
         }
-        // Single names and permissions are looked up by path, which may be another directory's.
-        if !pattern.has_wildcards() || self.asker.hides_unreadable() {
-            location::check_path(self.open, self.path, self.open.file)?;
-        }
         let source = if junction::is_junction(self.open) {
             Source::One(None)
         } else if pattern.has_wildcards() {
@@ -306,10 +305,8 @@ impl Listing<'_> {
             // One look instead of a snapshot of what may be a large directory.
             let directory = (self.directory.as_ref(), self.path);
             let entry = self.view.find_entry(self.asker, directory, text);
-            if entry.is_none() {
-                // It may have been renamed since the check.
-                location::check_path(self.open, self.path, self.open.file)?;
-            }
+            // The path may be another directory's by now.
+            location::check_path(self.open, self.path, self.open.file)?;
             Source::One(entry.map(Box::new))
         };
         let dots_given = if pattern.has_wildcards() { 0 } else { 2 };
