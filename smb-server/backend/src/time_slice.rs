@@ -28,6 +28,7 @@ fn attributes() -> io::Result<libc::sched_attr> {
 fn set(slice_ns: u64) -> io::Result<()> {
     let attributes = libc::sched_attr {
         sched_runtime: slice_ns,
+        sched_flags: u64::from(libc::SCHED_FLAG_RESET_ON_FORK.cast_unsigned()),
         ..attributes()?
     };
     // SAFETY: the kernel reads the size that it has written into the structure.
@@ -37,12 +38,11 @@ fn set(slice_ns: u64) -> io::Result<()> {
     }
 }
 
-/// Gives this thread short time slices, or the usual ones. Its policy and its nice value stay. Only a
-/// change costs system calls.
+/// Gives this thread short time slices, or the usual ones. Its policy and its nice value stay.
+/// Threads and programs that it starts get the usual ones. Only a change costs system calls.
 pub fn use_short_time_slices(are_short: bool) {
-    // A new thread has the slices of the one that has started it.
-    thread_local!(static ARE_SHORT: Cell<Option<bool>> = const { Cell::new(None) });
-    if ARE_SHORT.replace(Some(are_short)) != Some(are_short)
+    thread_local!(static ARE_SHORT: Cell<bool> = const { Cell::new(false) });
+    if ARE_SHORT.replace(are_short) != are_short
         && let Err(error) = set(if are_short { SLICE_NS } else { 0 })
     {
         tracing::debug!(%error, "a thread keeps its time slices");
@@ -56,13 +56,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nice_value_stays() {
+    fn the_nice_value_stays_and_the_slices_are_not_inherited() {
         let thread = std::thread::spawn(|| {
             setpriority_process(None, 19).unwrap();
             // Older kernels report no length.
             let usual = attributes().unwrap().sched_runtime;
             use_short_time_slices(true);
             assert_eq!(attributes().unwrap().sched_runtime, usual.min(SLICE_NS));
+            let started = std::thread::spawn(|| attributes().unwrap().sched_runtime);
+            assert_eq!(started.join().unwrap(), usual);
             use_short_time_slices(false);
             assert_eq!(attributes().unwrap().sched_runtime, usual);
             assert_eq!(getpriority_process(None), Ok(19));

@@ -15,13 +15,16 @@ use parking_lot::Mutex;
 
 /// The most thread time, in ns, that an idle connection saves up: enough for a large request.
 const CREDIT_MAX: u64 = 5_000_000;
+/// Each new connection gets so many ns less credit than the one before, until the clock has moved on.
+/// Otherwise a flood of them would stop the clock, and all others with it.
+const START_STEP: u64 = 1_000_000;
 
 pub(super) type Task = async_task::Runnable<Arc<Account>>;
 
 /// What the tasks of one connection share.
 #[derive(Default)]
 pub(super) struct Account {
-    /// Its thread time in ns, on the scale of [`Queue::clock`].
+    /// Its thread time in ns, on the scale of [`Queue::clock`]. 0: it has had no task.
     used: AtomicU64,
     /// Locked only by the queue.
     tasks: Mutex<VecDeque<Task>>,
@@ -67,6 +70,8 @@ pub(super) struct Queue {
     turns: BinaryHeap<Turn>,
     /// Virtual time: what a connection would have used if it had always had work.
     clock: u64,
+    /// What the next new connection counts as having used.
+    next_start: u64,
     len: usize,
     last_number: u64,
 }
@@ -75,7 +80,8 @@ impl Default for Queue {
     fn default() -> Self {
         Self {
             turns: BinaryHeap::new(),
-            clock: CREDIT_MAX,
+            clock: CREDIT_MAX + 1,
+            next_start: 0,
             len: 0,
             last_number: 0,
         }
@@ -107,7 +113,11 @@ impl Queue {
         if !was_idle {
             return false;
         }
-        let least = self.clock - CREDIT_MAX;
+        let mut least = self.clock - CREDIT_MAX;
+        if account.used.load(Ordering::Relaxed) == 0 {
+            least = self.next_start.clamp(least, self.clock);
+            self.next_start = least + START_STEP;
+        }
         let used = account.used.fetch_max(least, Ordering::Relaxed);
         self.last_number += 1;
         self.turns.push(Turn {
@@ -115,7 +125,7 @@ impl Queue {
             number: self.last_number,
             account,
         });
-        used < least
+        used < least && least == self.clock - CREDIT_MAX
     }
 
     /// The turn of the connection that has used least. Its tasks are charged while it waits.
@@ -194,8 +204,8 @@ mod tests {
     #[test]
     fn busy_connections_get_equal_time() {
         let (mut queue, long, short) = (Queue::default(), Arc::default(), Arc::default());
-        fill(&mut queue, &long, 200);
         fill(&mut queue, &short, 200);
+        fill(&mut queue, &long, 200);
         let counts = run(&mut queue, [(&long, 10 * MS), (&short, MS)], 110);
         assert_eq!(counts, [10, 100]);
         assert!(!queue.is_next_owed());
@@ -205,6 +215,8 @@ mod tests {
     #[test]
     fn an_idle_connection_goes_first_until_its_credit_is_used() {
         let (mut queue, busy, idle) = (Queue::default(), Arc::default(), Arc::default());
+        fill(&mut queue, &idle, 1);
+        run(&mut queue, [(&idle, MS)], 1);
         fill(&mut queue, &busy, 200);
         run(&mut queue, [(&busy, MS)], 100);
         fill(&mut queue, &idle, 200);
@@ -212,6 +224,26 @@ mod tests {
         let accounts = [(&busy, MS), (&idle, MS)];
         assert_eq!(run(&mut queue, accounts, 6), [0, 6]);
         assert_eq!(run(&mut queue, accounts, 20), [10, 10]);
+    }
+
+    #[test]
+    fn a_flood_of_new_connections_leaves_a_busy_one_its_share() {
+        let (mut queue, busy) = (Queue::default(), Arc::default());
+        fill(&mut queue, &busy, 200);
+        for _ in 0..4 {
+            fill(&mut queue, &Arc::default(), 3);
+        }
+        let mut served = 0;
+        for _ in 0..500 {
+            let account = Arc::clone(queue.pop().unwrap().metadata());
+            account.charge(MS);
+            if Arc::ptr_eq(&account, &busy) {
+                served += 1;
+            } else if account.tasks.lock().is_empty() {
+                fill(&mut queue, &Arc::default(), 3);
+            }
+        }
+        assert!(served >= 500 / 5 * 2 / 3, "{served}");
     }
 
     #[test]
