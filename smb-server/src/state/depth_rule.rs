@@ -5,7 +5,10 @@
 //! hangs. While a log writer uses the file system, it is the latency of the idle storage. At that
 //! depth, a network of queues keeps at least half of its best rate, and at most doubles its latency.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 /// The limit stays between these. One file gets half of it: always 32 small requests.
 pub(super) const LIMIT_MIN: usize = 64;
@@ -25,6 +28,9 @@ const WINDOW: Duration = Duration::from_millis(200);
 /// a probe of the latency, and ends with a probe of the rate.
 const CYCLE: Duration = Duration::from_secs(15);
 const PROBE: Duration = Duration::from_millis(400);
+/// The idle latency is the median of so many requests. The first write to a file can take many
+/// times as long as the next ones, and a probe is too short for an average to forget it.
+const SAMPLES: usize = 9;
 
 /// A request that has ended.
 #[derive(Debug, Clone, Copy)]
@@ -88,12 +94,30 @@ pub(super) struct Depths {
 #[derive(Debug)]
 pub(super) struct DepthRule {
     limit: usize,
-    /// Moving averages, in seconds: of the requests that are not lone, and of those that are.
-    idle_latencies: [Option<f64>; 2],
+    /// Of the requests that are not lone, and of those that are.
+    idle_latencies: [Latencies; 2],
     /// A moving average of the load without a bound.
     load: Option<Load>,
     window: Window,
     last_end: Option<Instant>,
+}
+
+/// In seconds.
+#[derive(Debug, Default)]
+struct Latencies {
+    last: VecDeque<f64>,
+    median: Option<f64>,
+}
+
+impl Latencies {
+    fn note(&mut self, took: f64) {
+        self.last.truncate(SAMPLES - 1);
+        self.last.push_front(took);
+        let mut sorted = [f64::INFINITY; SAMPLES];
+        std::iter::zip(&mut sorted, &self.last).for_each(|(to, from)| *to = *from);
+        sorted.sort_unstable_by(f64::total_cmp);
+        self.median = Some(sorted[(self.last.len() - 1) / 2]);
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -117,7 +141,7 @@ impl Default for DepthRule {
     fn default() -> Self {
         Self {
             limit: LIMIT_AT_START,
-            idle_latencies: [None; 2],
+            idle_latencies: Default::default(),
             load: None,
             window: Window::default(),
             last_end: None,
@@ -141,9 +165,7 @@ impl DepthRule {
     pub(super) fn note(&mut self, request: Ended, aim: Aim, now: Instant) -> Depths {
         let took = now.saturating_duration_since(request.began).as_secs_f64();
         if request.found_idle {
-            let average = self.idle_latencies[usize::from(request.is_lone)].get_or_insert(took);
-            // One request that hangs says little about the next.
-            *average += (took.min(4.0 * *average) - *average) / 16.0;
+            self.idle_latencies[usize::from(request.is_lone)].note(took);
         }
         if !request.is_lone {
             self.measure(request, took, now);
@@ -159,7 +181,10 @@ impl DepthRule {
     }
 
     fn idle_latency(&self, choose: fn(f64, f64) -> f64) -> Option<f64> {
-        self.idle_latencies.into_iter().flatten().reduce(choose)
+        self.idle_latencies
+            .iter()
+            .filter_map(|it| it.median)
+            .reduce(choose)
     }
 
     fn measure(&mut self, request: Ended, took: f64, now: Instant) {

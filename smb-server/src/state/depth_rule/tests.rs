@@ -145,6 +145,25 @@ fn requests_that_wait_for_each_other_do_not_raise_the_depth_beside_a_log_writer(
     assert_eq!(note(10, true, false, Aim::LowLatency), Some(40));
 }
 
+#[test]
+fn slow_first_writes_do_not_count_as_the_idle_latency() {
+    let mut storage = Storage::new(2000);
+    for is_lone in [false, true] {
+        let request = Ended {
+            began: storage.now,
+            units: 1,
+            is_lone,
+            found_idle: true,
+        };
+        storage.now += Duration::from_millis(500);
+        storage.rule.note(request, Aim::BestRate, storage.now);
+    }
+    storage.run(2, false);
+    storage.run(4, true);
+    let [disks, log] = storage.run(8, true);
+    assert!(disks > 1800 && log > 70, "{disks} and {log}");
+}
+
 /// Its latency rises with every further request, so no depth is good for both.
 #[test]
 fn on_many_slow_disks_both_keep_about_half_of_their_rate() {
