@@ -264,14 +264,14 @@ fn folders_and_ranges_need_format_level_9() {
 }
 
 #[test]
-fn the_third_range_of_existing_files_brings_its_block_unless_another_node_works_there() {
+fn the_third_range_brings_its_block_unless_another_node_works_there() {
     let (mut w, at, _) = holding();
     let wants = |w: &World, inode| wanted(w, OWN, &named(at, OWN, "a", Some(inode))).len();
     assert_eq!(wants(&w, 64), 1);
     delegate(&mut w, 1, &[file(64).range()]);
     assert_eq!([wants(&w, 128), wants(&w, 1024)], [14, 1]);
     let open = id_of(here_in(&mut w, OWN, &named(at, OWN, "new", None)));
-    assert_eq!(wanted(&w, OWN, &confirm(open, 128)), [file(128).range()]);
+    assert_eq!(wanted(&w, OWN, &confirm(open, 128)).len(), 14);
     delegate(&mut w, 2, &[file(512).range()]);
     assert_eq!(wants(&w, 128), 1);
 }

@@ -5,7 +5,7 @@ use crate::id::{FileKey, LogTime, NodeId, ShareId};
 use crate::state::State;
 use crate::upgrade::level;
 
-/// The ranges that a node may take together when it opens existing files.
+/// The ranges that a node may take together.
 const RANGES_OF_BLOCK: u64 = 16;
 
 /// What a local decision needs.
@@ -47,7 +47,7 @@ impl State {
                 // That of the file is not free while several nodes use it.
                 let own = Some(file).filter(is_free)?;
                 let range = Some(file.range()).filter(is_free);
-                if range.is_some() && matches!(command, Command::OpenFile(_)) {
+                if range.is_some() {
                     keys.extend(self.ranges_beside(file, node, is_free));
                 }
                 keys.push(range.or(needs.is_worth_own.then_some(own))?);
