@@ -2,6 +2,7 @@
 //! beside a polite client, which reads a file one request at a time.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -31,6 +32,8 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// A slow link carries 200 kB each second.
 const SLOW_BYTES: usize = 20_000;
 const SLOW_PAUSE: Duration = Duration::from_millis(100);
+/// Otherwise much of the disk's latency is its own client's wait for a processor.
+const HOST_NICE: i32 = -10;
 const THROTTLED_SHARE: &str = "throttled";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -118,7 +121,7 @@ pub(super) async fn neighbours(options: &BenchOptions) -> Result<bool> {
     for target in [&disks, &office] {
         make_file(&tree(target).await?).await?;
     }
-    let (mut polite, mut is_good) = (None, true);
+    let (mut polite, mut is_good, _busy) = (None, true, keep_processors_busy()?);
     for neighbour in NEIGHBOURS {
         if polite.is_some() && !options.scale.has_row(neighbour.0) {
             continue;
@@ -126,7 +129,7 @@ pub(super) async fn neighbours(options: &BenchOptions) -> Result<bool> {
         let time = Duration::from_secs_f64(options.scale.seconds * options.scale.rounds as f64);
         let latencies = tokio::task::block_in_place(|| {
             // Otherwise the disk's responses would wait behind the neighbours' in this process.
-            let (host, others) = (of_other_machines()?, of_other_machines()?);
+            let (host, others) = (of_other_machines(HOST_NICE)?, of_other_machines(0)?);
             others.block_on(beside(host.handle(), (&disks, &office), neighbour, time))
         })?;
         let usual = *polite.get_or_insert(latencies);
@@ -141,6 +144,23 @@ pub(super) async fn neighbours(options: &BenchOptions) -> Result<bool> {
     }
     cluster.stop().await?;
     Ok(is_good)
+}
+
+/// Fills the processors' idle time, at the lowest priority, until the result is dropped. A virtual
+/// machine's disk can be ten times slower while its processors are busy, because the host emulates it
+/// on the same ones. All rows must meet the same disk.
+fn keep_processors_busy() -> std::io::Result<Arc<()>> {
+    let wanted = Arc::new(());
+    for _ in 0..std::thread::available_parallelism()?.get() {
+        let wanted = Arc::downgrade(&wanted);
+        std::thread::spawn(move || {
+            let is_lowest = rustix::process::nice(19).is_ok();
+            while is_lowest && wanted.strong_count() > 0 {
+                std::thread::yield_now();
+            }
+        });
+    }
+    Ok(wanted)
 }
 
 async fn open(tree: &Tree, plan: &OpenPlan) -> Result<FileId> {
@@ -199,11 +219,16 @@ async fn beside(
 
 /// A runtime for clients. Real ones have processors of their own, so these threads get short time
 /// slices: they keep the node and each other waiting as little as possible.
-fn of_other_machines() -> std::io::Result<Runtime> {
-    let shorten = || smb_backend::use_short_time_slices(true);
+fn of_other_machines(nice: i32) -> std::io::Result<Runtime> {
+    let prepare = move || {
+        smb_backend::use_short_time_slices(true);
+        if let Err(error) = rustix::process::nice(nice) {
+            eprintln!("bench: the disk's client has no priority, so it will look slower: {error}");
+        }
+    };
     Builder::new_multi_thread()
         .enable_all()
-        .on_thread_start(shorten)
+        .on_thread_start(prepare)
         .build()
 }
 
