@@ -7,7 +7,7 @@ chaos/scripts/setup.sh tests || echo "bench: smbd cannot be installed here; its 
 # As it is installed, and as the peers are: optimised.
 cargo build --release --features holdfast/jemalloc || exit
 chaos=$CARGO_TARGET_DIR/release/chaos
-if [[ ${1:-} =~ ^(disks|jobs|clients|breadth)$ ]]; then
+if [[ ${1:-} =~ ^(disks|jobs|clients|breadth|accounts)$ ]]; then
   chaos/scripts/setup.sh machines && exec "chaos/scripts/$1.sh" "$chaos" "${@:2}"
   exit
 fi

@@ -30,13 +30,14 @@ enum Place {
     Together,
 }
 
-const ROWS: [(&str, Operation, Place); 11] = [
+const ROWS: [(&str, Operation, Place); 12] = [
     ("new file", Operation::NewFile, Place::Own),
     ("first read", Operation::FirstRead, Place::Own),
     ("save", Operation::Save, Place::Own),
     ("lock beside 3,000", Operation::Lock, Place::Own),
     ("large: other case", Operation::OtherCase, Place::Large),
     ("large: search", Operation::Search, Place::Large),
+    ("large: cold search", Operation::ColdSearch, Place::Large),
     ("large: save", Operation::Save, Place::Large),
     ("two folders: new file", Operation::NewFile, Place::Apart),
     ("two folders: save", Operation::Save, Place::Apart),
@@ -164,7 +165,9 @@ impl Servers {
             let on_disk = self.directory.join(top).join(&folder);
             operations::prepare(&on_disk, operation, place == Place::Large, count)?;
             let folder = format!("{top}\\{folder}");
-            workers.push(Worker::start(tree(target).await?, operation, &folder, client).await?);
+            workers.push(
+                Worker::start(tree(target).await?, operation, (&folder, on_disk), client).await?,
+            );
         }
         Ok(workers)
     }

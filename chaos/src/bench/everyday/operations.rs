@@ -2,7 +2,7 @@
 //! durable handle.
 
 use std::cell::Cell;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use smb_proto::info::DirectoryClass;
@@ -34,6 +34,8 @@ pub(super) enum Operation {
     OtherCase,
     /// The listing of the ten names with a prefix.
     Search,
+    /// The same after a change outside SMB, so that the server must read the folder again.
+    ColdSearch,
 }
 
 /// One client in its folder.
@@ -41,6 +43,7 @@ pub(super) struct Worker {
     pub(super) tree: Tree,
     operation: Operation,
     folder: String,
+    on_disk: PathBuf,
     /// Begins the names that it gives.
     prefix: String,
     done: u32,
@@ -73,13 +76,14 @@ impl Worker {
     pub(super) async fn start(
         tree: Tree,
         operation: Operation,
-        folder: &str,
+        (folder, on_disk): (&str, PathBuf),
         client: usize,
     ) -> anyhow::Result<Self> {
         let mut worker = Self {
             tree,
             operation,
             folder: folder.to_owned(),
+            on_disk,
             prefix: format!("{folder}\\client {client}"),
             done: 0,
             locked: None,
@@ -135,7 +139,10 @@ impl Worker {
                     .await?;
                 self.tree.close(file, again).await?;
             }
-            Operation::Search => {
+            Operation::Search | Operation::ColdSearch => {
+                if self.operation == Operation::ColdSearch {
+                    std::fs::write(self.on_disk.join(format!("outside {number}")), "")?;
+                }
                 let plan = OpenPlan {
                     options: CreateOptions::DIRECTORY_FILE,
                     ..plan(folder, AccessMask::READ_DATA, CreateDisposition::Open)
