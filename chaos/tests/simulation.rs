@@ -34,9 +34,9 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::UnflushedConsent => 25,
         Bug::LockReplay => 41,
         Bug::Consent => 55,
-        Bug::Barrier => 112,
         Bug::Cache => 134,
         Bug::WrongFolder => 140,
+        Bug::Barrier => 189,
         Bug::AssumeDead => 309,
         Bug::ReplayWaits => 709,
     }
