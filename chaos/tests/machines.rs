@@ -2,14 +2,22 @@
 //! a disk is rewritten with another layout, and a file is open at two nodes.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::process::Command;
+use std::{fs::File, process::Command};
 
 use lab::Need;
 use serde_json::Value;
 
+/// Waits until no other test runs Ceph. Two clusters on a small machine stall for tens of seconds.
+fn only_ceph() -> File {
+    let lock = File::open(env!("CARGO_BIN_EXE_chaos")).unwrap();
+    lock.lock().unwrap();
+    lock
+}
+
 #[test]
 fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
     lab::require!(Need::Ceph);
+    let _alone = only_ceph();
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
         .args(["machines", "--json", "--disks", "1"])
         .args([
@@ -33,6 +41,7 @@ fn a_machine_on_cephfs_loses_power_and_its_session_is_evicted() {
 #[test]
 fn files_on_cephfs_keep_their_hard_links_sizes_and_acls() {
     lab::require!(Need::Ceph);
+    let _alone = only_ceph();
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
         .args(["machines", "--exec"])
         .arg("for it in hard_links stripes sizes managed acls; do $LAB_SH check $it || exit; done")

@@ -6,14 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use smb_proto::info::{FileBasicInformation, FileClass};
-use smb_proto::message::query_info::InfoType;
-use smb_proto::message::set_info::SetInfoRequest;
 use smb_types::{AccessMask, FileAttributes};
 
 use super::Row;
 use super::lab::Lab;
 use crate::checker::blocks::{self, BLOCK_BYTES, BlockId};
-use crate::client::{Mount, OpenPlan, PersistentFile, Try};
+use crate::client::{Mount, OpenPlan, PersistentFile};
 
 const ROUNDS: u64 = 20;
 /// So far in that a stream does not fit into an extended attribute.
@@ -131,15 +129,9 @@ async fn follow_attributes(
         PersistentFile::open(mount, plan)
     };
     let (changer, watcher) = (open(first).await?, open(second).await?);
-    let class = FileClass::Basic.to_wire();
-    let resize = async |size: Option<u64>| -> anyhow::Result<()> {
-        if let Some(size) = size {
-            let (class, id) = (FileClass::EndOfFile.to_wire(), watcher.created.file_id);
-            let request = SetInfoRequest::file(class, id, size.to_le_bytes().to_vec());
-            let tree = &second.channel().await?.tree;
-            tree.set_info(&request, Try::default()).await?;
-        }
-        Ok(())
+    let resize = async |size: Option<u64>| match size {
+        Some(size) => watcher.set_len(size).await,
+        None => Ok(()),
     };
     for (before, set, after) in [
         (None, FileAttributes::HIDDEN, None),
@@ -154,19 +146,11 @@ async fn follow_attributes(
             file_attributes: set,
             ..FileBasicInformation::default()
         };
-        let request = SetInfoRequest::file(class, changer.created.file_id, basic.to_bytes());
-        first
-            .channel()
-            .await?
-            .tree
-            .set_info(&request, Try::default())
+        changer
+            .set_info(FileClass::Basic, &basic.to_bytes())
             .await?;
         resize(after).await?;
-        let tree = &second.channel().await?.tree;
-        let id = watcher.created.file_id;
-        let found = tree
-            .query_info(id, InfoType::File, class, 40, Try::default())
-            .await?;
+        let found = watcher.query_info(FileClass::Basic, 40).await?;
         let found = FileBasicInformation::decode(&found)?.file_attributes;
         if found != set {
             row.failures.push(format!(
@@ -191,11 +175,8 @@ async fn follow_log(
     let (writer, reader) = (open(first).await?, open(second).await?);
     let is_written = AtomicBool::new(false);
     let write = async {
-        let class = FileClass::EndOfFile.to_wire();
-        let truncate = SetInfoRequest::file(class, writer.created.file_id, vec![0; 8]);
         for _ in 0..LOG_ROUNDS {
-            let channel = first.channel().await?;
-            channel.tree.set_info(&truncate, Try::default()).await?;
+            writer.set_len(0).await?;
             for (number, record) in log.chunks(RECORD_BYTES).enumerate() {
                 let offset = (number * RECORD_BYTES) as u64;
                 writer.write(offset, Bytes::copy_from_slice(record)).await?;

@@ -12,6 +12,7 @@ use smb_proto::context::{
 use smb_proto::info::{FileClass, FileStandardInformation};
 use smb_proto::message::create::{CreateRequest, CreateResponse, OPLOCK_LEVEL_LEASE};
 use smb_proto::message::lock::{LockElement, LockFlags};
+use smb_proto::message::query_info::InfoType;
 use smb_proto::message::set_info::SetInfoRequest;
 use smb_types::{
     AccessMask, CreateAction, CreateDisposition, CreateOptions, FileAttributes, FileId, Guid,
@@ -350,114 +351,79 @@ impl PersistentFile {
         }
     }
 
-    /// WRITE, repeated over any number of channels until it is acknowledged.
-    pub async fn write(&self, offset: u64, data: Bytes) -> Result<ServedBy, ClientError> {
+    /// Sends a request over any number of channels, until it is answered for good.
+    async fn repeat<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        send: impl Fn(Arc<Channel>, FileId, Try) -> F,
+    ) -> Result<T, ClientError> {
         let mut attempts = self.attempts();
         loop {
             let Some((channel, file_id)) = self.ready_or_wait(&mut attempts).await? else {
                 continue;
             };
-            match channel
-                .tree
-                .write(file_id, offset, data.clone(), again(&channel, &attempts))
-                .await
-            {
-                Ok(()) => return Ok(served_by(&channel)),
+            match send(Arc::clone(&channel), file_id, again(&channel, &attempts)).await {
+                Ok(answer) => return Ok(answer),
                 Err(error) => sever_if_needed(&channel, attempts.failed(error).await?),
             };
         }
+    }
+
+    /// WRITE.
+    pub async fn write(&self, offset: u64, data: Bytes) -> Result<ServedBy, ClientError> {
+        let data = &data;
+        self.repeat(|channel, id, again| async move {
+            channel.tree.write(id, offset, data.clone(), again).await?;
+            Ok(served_by(&channel))
+        })
+        .await
     }
 
     /// READ; empty at the end of the file.
     pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes, ClientError> {
-        let mut attempts = self.attempts();
-        loop {
-            let Some((channel, file_id)) = self.ready_or_wait(&mut attempts).await? else {
-                continue;
-            };
-            match channel
-                .tree
-                .read(file_id, offset, length, again(&channel, &attempts))
-                .await
-            {
-                Ok(data) => return Ok(data),
-                Err(error) => sever_if_needed(&channel, attempts.failed(error).await?),
-            };
-        }
+        self.repeat(|it, id, again| async move { it.tree.read(id, offset, length, again).await })
+            .await
     }
 
     /// FLUSH.
     pub async fn flush(&self) -> Result<(), ClientError> {
-        let mut attempts = self.attempts();
-        loop {
-            let Some((channel, file_id)) = self.ready_or_wait(&mut attempts).await? else {
-                continue;
-            };
-            match channel
-                .tree
-                .flush(file_id, again(&channel, &attempts))
-                .await
-            {
-                Ok(()) => return Ok(()),
-                Err(error) => sever_if_needed(&channel, attempts.failed(error).await?),
-            };
-        }
+        self.repeat(|it, id, again| async move { it.tree.flush(id, again).await })
+            .await
     }
 
     /// Sets the size.
     pub async fn set_len(&self, size: u64) -> Result<(), ClientError> {
-        let mut attempts = self.attempts();
-        loop {
-            let Some((channel, file_id)) = self.ready_or_wait(&mut attempts).await? else {
-                continue;
-            };
-            let class = FileClass::EndOfFile.to_wire();
-            let request = SetInfoRequest::file(class, file_id, size.to_le_bytes().to_vec());
-            match channel
-                .tree
-                .set_info(&request, again(&channel, &attempts))
-                .await
-            {
-                Ok(()) => return Ok(()),
-                Err(error) => sever_if_needed(&channel, attempts.failed(error).await?),
-            };
-        }
+        self.set_info(FileClass::EndOfFile, &size.to_le_bytes())
+            .await
+    }
+
+    /// SET_INFO of a class that may be repeated.
+    pub async fn set_info(&self, class: FileClass, data: &[u8]) -> Result<(), ClientError> {
+        self.repeat(|channel, id, again| async move {
+            let request = SetInfoRequest::file(class.to_wire(), id, data.to_vec());
+            channel.tree.set_info(&request, again).await
+        })
+        .await
     }
 
     /// An FSCTL that may be repeated; gives its output.
     pub async fn fsctl(&self, code: u32, input: &[u8]) -> Result<Vec<u8>, ClientError> {
-        let mut attempts = self.attempts();
-        loop {
-            let Some((channel, file_id)) = self.ready_or_wait(&mut attempts).await? else {
-                continue;
-            };
-            match channel
-                .tree
-                .fsctl(file_id, code, input, again(&channel, &attempts))
-                .await
-            {
-                Ok(output) => return Ok(output),
-                Err(error) => sever_if_needed(&channel, attempts.failed(error).await?),
-            };
-        }
+        self.repeat(|it, id, again| async move { it.tree.fsctl(id, code, input, again).await })
+            .await
     }
 
     /// The file's sizes.
     pub async fn standard_information(&self) -> Result<FileStandardInformation, ClientError> {
-        let mut attempts = self.attempts();
-        loop {
-            let Some((channel, file_id)) = self.ready_or_wait(&mut attempts).await? else {
-                continue;
-            };
-            match channel
-                .tree
-                .query_standard(file_id, again(&channel, &attempts))
-                .await
-            {
-                Ok(information) => return Ok(information),
-                Err(error) => sever_if_needed(&channel, attempts.failed(error).await?),
-            };
-        }
+        self.repeat(|it, id, again| async move { it.tree.query_standard(id, again).await })
+            .await
+    }
+
+    /// QUERY_INFO of a class with so many bytes.
+    pub async fn query_info(&self, class: FileClass, bytes: u32) -> Result<Vec<u8>, ClientError> {
+        self.repeat(|channel, id, again| async move {
+            let tree = &channel.tree;
+            (tree.query_info(id, InfoType::File, class.to_wire(), bytes, again)).await
+        })
+        .await
     }
 
     /// Locks a range; fails at once if another client has it.
