@@ -39,6 +39,24 @@ pub(crate) const fn is_unfinished(mode: u32) -> bool {
 }
 
 impl Security {
+    /// Tells whether it differs from another one only in its key.
+    #[must_use]
+    pub fn is_like(&self, other: &Self) -> bool {
+        let Self {
+            key: _,
+            kind,
+            stored,
+            basis,
+            uid,
+            gid,
+            mode,
+            acl,
+            default_acl,
+        } = other;
+        (self.kind, self.basis, self.uid, self.gid, self.mode) == (*kind, *basis, *uid, *gid, *mode)
+            && (&self.stored, &self.acl, &self.default_acl) == (stored, acl, default_acl)
+    }
+
     /// Tells whether it is being made, or was when its maker died: until it is finished, neither
     /// owner nor bits nor descriptor let anyone in.
     #[must_use]

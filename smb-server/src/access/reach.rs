@@ -94,6 +94,11 @@ impl Asker {
             if directory.is_unfinished() {
                 return Err(UNFINISHED_ON_THE_WAY);
             }
+            // Most directories have inherited their permissions. Those of the root and of a home
+            // folder are judged by rules of their own.
+            if depth > 2 && depth + 1 != own && directory.is_like(&on_the_way[depth - 1]) {
+                continue;
+            }
             let is_bin = is_private_bin(directory);
             is_in_bin |= is_bin;
             let found = self.own_rights(directory, depth);
