@@ -416,6 +416,8 @@ enum Died {
     Unconfirmed,
     /// It had made no file, and a local program has written one under the name since.
     Overtaken,
+    /// It had made no file: another client had made an empty one since its lookup.
+    Preceded,
     /// It has only asked whether the CREATE is a replay, because another's empty file has the name.
     Asking,
     /// It had made no file, and the directory has become read-only since.
@@ -509,13 +511,16 @@ async fn replay_after_death_on(files: Arc<dyn Backend>, died: Died, uid: u32) {
     } else if died != Died::NoFile {
         let descriptor = (died != Died::Unfinished).then(|| whole.to_bytes());
         let (owner, mode) = match died {
-            Died::Unconfirmed | Died::Asking => (Some(UnixOwner { uid, gid: None }), 0o640),
+            Died::Unconfirmed | Died::Asking | Died::Preceded => {
+                (Some(UnixOwner { uid, gid: None }), 0o640)
+            }
             _ => (None, UNFINISHED_MODE),
         };
         let args = CreateArgs {
             owner,
             mode: Some(mode),
             security_descriptor: descriptor,
+            creator: u64::from(died == Died::Preceded),
             ..CreateArgs::default()
         };
         files
@@ -543,7 +548,7 @@ async fn replay_after_death_on(files: Arc<dyn Backend>, died: Died, uid: u32) {
         assert_eq!(replay, Err(NtStatus::ACCESS_DENIED));
         return assert!(rig.store.with_state(|state| state.open(open).is_none()));
     }
-    if matches!(died, Died::Overtaken | Died::Asking) {
+    if matches!(died, Died::Overtaken | Died::Asking | Died::Preceded) {
         return assert_eq!(replay, Err(NtStatus::OBJECT_NAME_COLLISION));
     }
     let replay = replay.unwrap();
@@ -626,6 +631,11 @@ async fn a_node_dies_between_reservation_and_file() {
 #[tokio::test]
 async fn a_replay_does_not_take_the_file_of_a_local_program_for_its_own() {
     replay_after_death(Died::Overtaken).await;
+}
+
+#[tokio::test]
+async fn a_replay_does_not_take_the_empty_file_of_another_client_for_its_own() {
+    replay_after_death(Died::Preceded).await;
 }
 
 #[tokio::test]

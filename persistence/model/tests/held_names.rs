@@ -145,6 +145,32 @@ fn a_stream_that_does_not_share_deletion_excludes_it_in_both_orders() {
 }
 
 #[test]
+fn a_reservation_records_that_its_stream_is_missing_as_durably_as_itself() {
+    let mut w = World::new();
+    let (at, other) = (w.session(1, 1), w.session(2, 2));
+    let claim = Some(NameClaim::new(file(1), "f"));
+    let create = OpenRequest {
+        claim,
+        create_guid: Some(smb_types::Guid([7; 16])),
+        durability: RequestedDurability::Persistent { timeout_ms: 0 },
+        ..stream(request(at))
+    };
+    let Outcome::Reserved { open, .. } = w.run(Command::ReserveOpen(Box::new(create))) else {
+        panic!("{:?}", w.last);
+    };
+    let claim_by = |by| Command::ClaimName { open, claim, by };
+    let action = |w: &World| w.state.open(open).unwrap().create_action;
+    assert_eq!(
+        w.run(claim_by(other.incarnation)),
+        Outcome::Refused(NtStatus::FILE_CLOSED)
+    );
+    assert_eq!(action(&w), CreateAction::Opened);
+    assert_eq!(claim_by(at.incarnation).class(&w.state), Class::Persistent);
+    assert_eq!(w.run(claim_by(at.incarnation)), Outcome::Done);
+    assert_eq!(action(&w), CreateAction::Created);
+}
+
+#[test]
 fn a_new_stream_comes_before_a_later_mark_of_its_file() {
     let mut w = World::new();
     let at = w.session(1, 1);

@@ -4,7 +4,8 @@
 //! Version 4 is written: an empty string padded to 2 bytes, version u16, version u16 and 2 bytes of
 //! padding (the union's switch), valid flags u32, attributes u32, itime u64, creation time u64.
 //! Versions 3, 4, 5 and the bare `0x…` string of old days are read.
-//! A ChangeTime that a client has set follows these, where Samba does not look.
+//! A ChangeTime that a client has set follows these, where Samba does not look. Nor does it read the
+//! itime without its flag: that field has the file's creator, or else the creation time again.
 
 use smb_types::{FileAttributes, FileTime};
 
@@ -13,6 +14,7 @@ pub(crate) const XATTR_NAME: &str = "user.DOSATTRIB";
 
 const VALID_ATTRIBUTES: u32 = 0x1;
 const VALID_CREATION: u32 = 0x10;
+const VALID_ITIME: u32 = 0x40;
 const VERSION: u16 = 4;
 /// Begins a [`SetChangeTime`], behind the 32 bytes of version 4.
 const CHANGE_TAG: &[u8; 4] = b"HFCT";
@@ -46,6 +48,8 @@ pub(crate) struct DosAttrib {
     pub(crate) attributes: Option<FileAttributes>,
     pub(crate) creation: Option<FileTime>,
     pub(crate) change: Option<SetChangeTime>,
+    /// See [`crate::Metadata::creator`].
+    pub(crate) creator: u64,
 }
 
 impl DosAttrib {
@@ -64,7 +68,12 @@ impl DosAttrib {
         out.extend_from_slice(&u32::from(VERSION).to_le_bytes());
         out.extend_from_slice(&flags.to_le_bytes());
         out.extend_from_slice(&self.attributes.unwrap_or_default().0.to_le_bytes());
-        out.extend_from_slice(&creation.to_le_bytes());
+        let itime = if self.creator == 0 {
+            creation
+        } else {
+            self.creator
+        };
+        out.extend_from_slice(&itime.to_le_bytes());
         out.extend_from_slice(&creation.to_le_bytes());
         if let Some(set) = self.change {
             out.extend_from_slice(CHANGE_TAG);
@@ -99,10 +108,13 @@ impl DosAttrib {
             _ => return None,
         };
         let creation = u64::from_le_bytes(bytes(value, creation_at)?);
+        let itime = u64::from_le_bytes(bytes(value, body + 8)?);
+        let has_creator = version == VERSION && flags & VALID_ITIME == 0 && itime != creation;
         Some(Self {
             attributes: (flags & VALID_ATTRIBUTES != 0).then_some(FileAttributes(attributes)),
             creation: (flags & VALID_CREATION != 0 && creation != 0).then_some(FileTime(creation)),
             change: SetChangeTime::decode(value),
+            creator: if has_creator { itime } else { 0 },
         })
     }
 
@@ -112,8 +124,7 @@ impl DosAttrib {
         let attributes = u32::from_str_radix(text.strip_prefix("0x")?, 16).ok()?;
         Some(Self {
             attributes: Some(FileAttributes(attributes)),
-            creation: None,
-            change: None,
+            ..Self::default()
         })
     }
 }
@@ -131,7 +142,7 @@ mod tests {
         let a = DosAttrib {
             attributes: Some(FileAttributes(0x22)),
             creation: Some(FileTime(0x01d0_0203_0405_0607)),
-            change: None,
+            ..DosAttrib::default()
         };
         let golden = [
             0, 0, 4, 0, 4, 0, 0, 0, 0x11, 0, 0, 0, 0x22, 0, 0, 0, 7, 6, 5, 4, 3, 2, 0xd0, 1, 7, 6,
@@ -139,6 +150,10 @@ mod tests {
         ];
         assert_eq!(a.encode(), golden);
         assert_eq!(DosAttrib::decode(&golden), a);
+        let with_creator = [&golden[..16], &[9, 0, 0, 0, 0, 0, 0, 8], &golden[24..]].concat();
+        let creator = 0x0800_0000_0000_0009;
+        assert_eq!(DosAttrib { creator, ..a }.encode(), with_creator);
+        assert_eq!(DosAttrib::decode(&with_creator), DosAttrib { creator, ..a });
         let [time, until, last_write] = [1, 2, 3].map(FileTime);
         let change = Some(SetChangeTime {
             time,
@@ -163,7 +178,7 @@ mod tests {
             DosAttrib {
                 attributes: Some(FileAttributes(0x20)),
                 creation: Some(FileTime(77)),
-                change: None
+                ..DosAttrib::default()
             }
         );
         let mut v5 = vec![0, 0, 5, 0, 5, 0, 0, 0, 0x11, 0, 0, 0, 0x06, 0, 0, 0];
@@ -173,7 +188,7 @@ mod tests {
             DosAttrib {
                 attributes: Some(FileAttributes(6)),
                 creation: Some(FileTime(78)),
-                change: None
+                ..DosAttrib::default()
             }
         );
         assert_eq!(

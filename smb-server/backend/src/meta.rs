@@ -44,6 +44,8 @@ pub struct Metadata {
     pub gid: u32,
     /// POSIX permission bits (07777). A symbolic link that was not followed also has `S_IFLNK`.
     pub mode: u32,
+    /// The [`crate::CreateArgs::creator`] that it was made with; 0: unknown.
+    pub creator: u64,
 }
 
 /// `S_IFLNK`.

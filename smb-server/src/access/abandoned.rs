@@ -22,6 +22,7 @@ impl Asker {
         let kept = CreateArgs {
             kind: security.kind,
             attributes: metadata.attributes,
+            creator: metadata.creator,
             ..CreateArgs::default()
         };
         match &security.stored {

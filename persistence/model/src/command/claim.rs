@@ -4,14 +4,17 @@
 //! File systems keep two files from having one name in one spelling. That two spellings are one
 //! name is known here.
 
-use smb_types::NtStatus;
+use smb_types::{CreateAction, NtStatus};
 
 use crate::effects::{CommandResult, Effects, owned, refuse};
 use crate::id::{Incarnation, NameClaim, OpenId};
 use crate::outcome::Outcome;
+use crate::record::OpenState;
 use crate::state::State;
+use crate::upgrade::level;
 
-/// A hard link is about to be made, or has been.
+/// A hard link is about to be made, or has been. From a reservation: its stream is missing, so a
+/// stream that a replay finds there is its own.
 pub(crate) fn claim(
     state: &mut State,
     fx: &mut Effects,
@@ -19,6 +22,12 @@ pub(crate) fn claim(
     name: Option<NameClaim>,
     by: Incarnation,
 ) -> CommandResult {
+    let is_reserved = (state.open(id)).is_some_and(|open| open.state == OpenState::Reserved);
+    if is_reserved && state.level() >= level::CLAIMED_STREAMS {
+        super::confirm::reservation(state, fx, id, by)?;
+        state.edit_open(id, |open| open.create_action = CreateAction::Created);
+        return Ok(Outcome::Done);
+    }
     let open = owned(state, fx, id, by)?;
     if let Some(name) = name {
         check_free(state, Some(id), name)?;

@@ -117,6 +117,10 @@ impl Command {
             Self::RecordHandle(handle) => super::handle_state::class(state, handle),
             Self::Freshness(change) => change.class(),
             Self::SetOpenClass { .. } => Class::Volatile,
+            // A replay must know its own stream for as long as it finds the reservation.
+            Self::ClaimName { open, .. } => (state.open(*open))
+                .filter(|it| it.state == OpenState::Reserved)
+                .map_or(Class::Volatile, |it| it.class),
             // A delete on a continuously available share is a change of the name space that its
             // reply promises.
             Self::SetDeletePending { open, on: true, .. } => promised_delete(state, *open)
@@ -230,8 +234,7 @@ impl Command {
             Self::Delegate { .. }
             | Self::AbortOpen { .. }
             | Self::DeleteDone { .. }
-            | Self::EndReplay { .. }
-            | Self::ClaimName { .. } => Class::Volatile,
+            | Self::EndReplay { .. } => Class::Volatile,
         }
     }
 }

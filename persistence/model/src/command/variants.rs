@@ -203,7 +203,8 @@ pub enum Command {
         /// Proposer.
         by: Incarnation,
     },
-    /// A hard link is about to be made, or has been (None). → Done | MustWait | Refused
+    /// A hard link is about to be made, or has been (None); or the stream of a reservation is.
+    /// → Done | MustWait | Refused
     ClaimName {
         /// Through which open.
         open: OpenId,

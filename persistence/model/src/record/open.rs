@@ -141,7 +141,8 @@ pub struct Open {
     pub create_options: CreateOptions,
     /// As in the request.
     pub file_attributes: FileAttributes,
-    /// What the CREATE did; replays report the same.
+    /// What the CREATE did; replays report the same. Of a reservation: what it is about to do, once
+    /// it has found its stream missing.
     pub create_action: CreateAction,
     /// A directory.
     pub is_directory: bool,

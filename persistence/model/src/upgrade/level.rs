@@ -137,5 +137,7 @@ pub(crate) const ADVISORY_LOCKS: u16 = 9;
 pub(crate) const STORAGE_MOVES: u16 = 9;
 /// The names of a folder, and ranges of inode numbers, can be delegated.
 pub(crate) const FOLDER_DELEGATIONS: u16 = 9;
+/// The reservation of a new stream records that the stream was missing.
+pub(crate) const CLAIMED_STREAMS: u16 = 9;
 /// A lock with a lock sequence can be local.
 pub(crate) const LOCAL_LOCK_SEQUENCES: u16 = 9;

@@ -78,6 +78,8 @@ pub struct CreateArgs {
     pub mode_limit: Option<crate::ModeLimit>,
     /// Whom it belongs to on disk; None: the server's own user.
     pub owner: Option<UnixOwner>,
+    /// Stored with it, so that a replayed request knows its own file; 0: none.
+    pub creator: u64,
 }
 
 impl Default for CreateArgs {
@@ -91,6 +93,7 @@ impl Default for CreateArgs {
             mode: None,
             mode_limit: None,
             owner: None,
+            creator: 0,
         }
     }
 }

@@ -236,6 +236,7 @@ mod tests {
             uid: 0,
             gid: 0,
             mode: 0,
+            creator: 0,
         };
         (claims, file)
     }

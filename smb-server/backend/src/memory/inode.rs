@@ -59,6 +59,7 @@ pub(super) struct Contents {
     links: u32,
     pub(super) owner: (u32, u32),
     pub(super) mode: u32,
+    creator: u64,
 }
 
 impl Contents {
@@ -220,6 +221,7 @@ impl Inode {
             uid: c.owner.0,
             gid: c.owner.1,
             mode: c.mode,
+            creator: c.creator,
         }
     }
 
@@ -255,6 +257,7 @@ pub(super) fn furnish(inode: &Inode, with: &CreateArgs, path: &str) -> Result<()
     };
     let mut contents = inode.contents.lock();
     contents.attributes = with.attributes & STORED_ATTRIBUTES;
+    contents.creator = with.creator;
     contents.descriptor.clone_from(&with.security_descriptor);
     contents.owner = with
         .owner

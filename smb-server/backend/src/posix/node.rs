@@ -186,6 +186,7 @@ impl Node {
             uid: stat.stx_uid,
             gid: stat.stx_gid,
             mode: u32::from(stat.stx_mode) & 0o7777 | type_bits,
+            creator: dos.creator,
         })
     }
 

@@ -256,6 +256,7 @@ impl PosixBackend {
             attributes: Some(with.attributes & STORED_ATTRIBUTES),
             creation: Some(creation),
             change: None,
+            creator: with.creator,
         };
         match file.node.set_dosattrib(dos) {
             // A file system without user attributes can still serve files with default attributes.

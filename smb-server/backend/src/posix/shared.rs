@@ -279,5 +279,6 @@ pub(super) fn change_dosattrib(
         attributes: Some(attributes),
         creation: Some(creation),
         change: None,
+        creator: stored.creator,
     })
 }

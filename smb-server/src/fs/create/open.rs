@@ -532,7 +532,9 @@ impl OpenAttempt<'_> {
                 self.complete(target, open, change).await
             }
             Outcome::Reserved { open, .. } => {
-                if target.key_of_new_stream() != stream {
+                if target.key_of_new_stream() != stream
+                    || (stream.is_some() && !Box::pin(self.claim_stream(target, open)).await?)
+                {
                     return (self.complete(target, open, Ok(FileChange::NameChanged))).await;
                 }
                 let making = crate::fs::conflicts::begin_naming(self.caller, open);

@@ -81,6 +81,11 @@ pub(crate) struct CreateParams {
 }
 
 impl CreateParams {
+    /// What the files that this request makes are marked with. Its replay has the same mark.
+    pub(super) fn creator(&self) -> u64 {
+        (self.create_guid).map_or(1, |guid| 1 << 32 | u64::from(crc32fast::hash(&guid.0)))
+    }
+
     /// Reads a request.
     ///
     /// # Errors

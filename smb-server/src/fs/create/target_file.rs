@@ -556,6 +556,7 @@ impl<'a> TargetFile<'a> {
             attributes,
             eas: self.params.eas.clone(),
             allocation: self.params.allocation,
+            creator: self.params.creator(),
             ..CreateArgs::default()
         }
     }

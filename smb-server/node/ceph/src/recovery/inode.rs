@@ -218,6 +218,7 @@ impl Inode {
             uid: self.uid,
             gid: self.gid,
             mode: self.mode & 0o7777,
+            creator: 0,
         })
     }
 

@@ -71,6 +71,7 @@ fn describe(key: FileKey, file: File) -> io::Result<BlockedFile> {
         uid: stat.uid(),
         gid: stat.gid(),
         mode: stat.mode() & 0o7777,
+        creator: 0,
     };
     Ok(BlockedFile::new(metadata, u64::MAX, Arc::new(Data(file))))
 }

@@ -1,6 +1,8 @@
 //! A CREATE of a new file or stream that the records have not reserved, or not yet.
 
-use persistence_model::{OpenRequest, Outcome, RequestedDurability, RequestedOplock};
+use persistence_model::{
+    Command, OpenId, OpenRequest, Outcome, RequestedDurability, RequestedOplock,
+};
 use smb_backend::FileKind;
 use smb_types::NtStatus;
 
@@ -9,6 +11,7 @@ use crate::{
     access::MayCreate,
     error::Refusal,
     fs::create::{obstacles::Named, target_file::TargetFile},
+    store::StoreExt as _,
 };
 
 impl OpenAttempt<'_> {
@@ -32,6 +35,36 @@ impl OpenAttempt<'_> {
             }
         }
         may.map(Some)
+    }
+
+    /// Records that a reserved stream is missing, before it is made. A stream has no room for its
+    /// creator, so only this tells a replay its own from one that another client has made before the
+    /// reservation. False: the stream is there, or the reservation has ended.
+    pub(super) async fn claim_stream(
+        &self,
+        target: &TargetFile<'_>,
+        reservation: OpenId,
+    ) -> Result<bool, Refusal> {
+        let (server, open, claim) = (self.caller.server(), reservation, target.claim());
+        let is_recorded = server.store.with_state(|it| it.is_upgrade_finished());
+        if self.params.create_guid.is_none() || !is_recorded {
+            return Ok(true);
+        }
+        let claimed = async {
+            if target.find()?.is_some() {
+                return Ok(false);
+            }
+            let by = server.store.incarnation();
+            let outcome = server
+                .propose(Command::ClaimName { open, claim, by })
+                .await?;
+            Ok(outcome == Outcome::Done)
+        };
+        let result: Result<bool, Refusal> = claimed.await;
+        if result.is_err() {
+            self.abort(reservation).await;
+        }
+        result
     }
 
     /// The opens of its file may refuse a new stream. The refusal counts only if the stream is

@@ -47,7 +47,12 @@ impl OpenAttempt<'_> {
             return Ok(FileChange::NameChanged);
         };
         let purpose = Purpose::of(&record);
-        if purpose == Purpose::Inquiry {
+        // Its first try has not begun to make the stream.
+        let is_unclaimed = purpose == Purpose::Create
+            && record.file.is_some_and(|key| key != key.unnamed())
+            && record.create_action != CreateAction::Created
+            && store.with_state(State::is_upgrade_finished);
+        if purpose == Purpose::Inquiry || is_unclaimed {
             return Ok(FileChange::NameChanged);
         }
         let _making = crate::fs::conflicts::begin_naming(self.caller, reservation);
@@ -82,15 +87,20 @@ impl OpenAttempt<'_> {
         })
     }
 
-    /// Tells whether a program outside SMB must have put a file at the reserved name. The first try
-    /// has written no data, and its claim has kept other clients away.
+    /// Tells whether the reserved name has something that the first try has not made. Another client
+    /// can have come between its lookup and its reservation, and a program outside SMB at any time.
+    /// The first try has written no data.
     fn is_anothers(&self, target: &TargetFile<'_>, found: &Found) -> bool {
         let (metadata, store) = (&found.metadata, &self.caller.server().store);
         let key = target.tree.share.file_key(metadata.key);
         let is_used =
             |state: &State| metadata.size > 0 || metadata.links > 1 || state.has_record_of(key);
-        let is_file = !metadata.is_directory() && found.stream.is_none();
-        (found.stream.is_none() && metadata.is_directory() != self.params.is_directory())
-            || (is_file && store.with_state(is_used))
+        // The reservation of a stream has recorded that it was missing.
+        if found.stream.is_some() {
+            return false;
+        }
+        ![0, self.params.creator()].contains(&metadata.creator)
+            || metadata.is_directory() != self.params.is_directory()
+            || (!metadata.is_directory() && store.with_state(is_used))
     }
 }
