@@ -392,6 +392,21 @@ async fn a_file_takes_a_name_whose_file_is_deleted_while_the_backend_examines_it
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_file_takes_a_free_name_that_a_local_program_gives_at_the_last_moment() {
+    for (class, op) in [(FileClass::Rename, Op::Rename), (FileClass::Link, Op::Link)] {
+        let scene = Deletion::new(false);
+        let mut client = Machine::new(&scene.rig, 1, "plain").await;
+        let request = new_name(class, client.open(&deletable("new")).await, "free");
+        let [old, free] = ["old", "free"].map(|name| scene.dir.path().join(name));
+        let give = move |_: Op, _: &str| fs::rename(&old, &free).unwrap();
+        scene.disk.inject(Fault::hook(op, give));
+        assert_eq!(client.set(&request).await, Ok(()), "{class:?}");
+        assert!(scene.has_happened());
+        assert_eq!(fs::read(scene.dir.path().join("free")).unwrap(), b"new");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rename_that_always_misses_a_file_reports_that() {
     let deletion = Deletion::new(false);
     let mut client = Machine::new(&deletion.rig, 1, "plain").await;

@@ -45,7 +45,13 @@ pub(super) async fn set(
     let asker = caller.asker()?;
     // A name that another request is about to give is looked at when that is over.
     new_name::claim(caller, open, &asker.reach(&target.path)?).await?;
-    let linked = link(caller, change, &asker, &target.path, info.replace_if_exists).await;
+    let (replaces, mut repeats) = (info.replace_if_exists, 1..new_name::ATTEMPTS_MAX);
+    let linked = loop {
+        match link(caller, change, &asker, &target.path, replaces).await {
+            Err(it) if new_name::is_overtaken(replaces, &it) && repeats.next().is_some() => {}
+            linked => break linked,
+        }
+    };
     change.leave();
     let by = caller.server().store.incarnation();
     let given_back = caller

@@ -40,6 +40,14 @@ impl NewName {
     }
 }
 
+/// How often a new name is looked at anew, because what has it has changed.
+pub(super) const ATTEMPTS_MAX: usize = 8;
+
+/// Tells whether a program outside SMB has taken a name that was free, and that is to be replaced.
+pub(super) fn is_overtaken(replaces: bool, refusal: &Refusal) -> bool {
+    replaces && refusal.status == NtStatus::OBJECT_NAME_COLLISION
+}
+
 /// Reads a name that a client wants to give. A leading separator means the same as none.
 ///
 /// # Errors

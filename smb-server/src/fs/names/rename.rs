@@ -15,7 +15,7 @@ use smb_proto::{
 use smb_types::{FileAttributes, NtStatus};
 
 use super::{
-    new_name::{self, NewName},
+    new_name::{self, ATTEMPTS_MAX, NewName},
     set_aside::{self, Way},
     stream_rename,
 };
@@ -37,9 +37,6 @@ use crate::{
     state::{Open, Server},
     store::StoreExt as _,
 };
-
-/// How often a rename begins anew because another request has taken the name.
-const ATTEMPTS_MAX: usize = 8;
 
 /// Tells whether a rename is that of a stream. A POSIX name may have a colon.
 pub(super) fn is_of_stream(open: &Open, info: &FileRenameInformation) -> bool {
@@ -207,7 +204,8 @@ async fn try_rename(
             }
             Ok(())
         });
-        if renamed.as_ref().is_err_and(is_target_gone) {
+        let is_overtaken = |it: &Refusal| !is_last && new_name::is_overtaken(info.replaces(), it);
+        if (renamed.as_ref()).is_err_and(|it| is_target_gone(it) || is_overtaken(it)) {
             return Ok(false);
         }
         renamed?;
