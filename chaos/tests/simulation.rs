@@ -31,7 +31,7 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::DeleteOnClose | Bug::Rename => 10,
         Bug::Break => 14,
         Bug::PosixUnlock => 15,
-        Bug::UnflushedConsent => 25,
+        Bug::UnflushedConsent => 30,
         Bug::LockReplay => 41,
         Bug::Consent => 55,
         Bug::Cache => 134,
