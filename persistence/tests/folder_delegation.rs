@@ -24,6 +24,8 @@ async fn fenced() -> (Cluster, [At; 2]) {
     };
     let options = ClusterOptions {
         fence,
+        // A busy machine must not let opens last until they are flushed.
+        local_for: Some(std::time::Duration::from_hours(1)),
         ..ClusterOptions::default()
     };
     let cluster = Cluster::new(3, options).await;
@@ -88,7 +90,6 @@ async fn entries_of_file(place: impl Fn(u64, u64) -> (u64, u64)) -> f64 {
     (committed() - before) as f64 / (2 * FILES) as f64
 }
 
-/// The limit leaves room for opens that a busy machine lets last until they are flushed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_files_in_own_folders_are_in_no_log() {
     let entries = entries_of_file(|client, number| (client, 10_000 * (client + 1) + number)).await;
