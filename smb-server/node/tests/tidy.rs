@@ -156,6 +156,7 @@ fn pure_crates_reach_no_clock_file_socket_or_randomness() {
         ("smb-compression", "smb-server/compression"),
         ("smb-direct", "smb-server/direct"),
         ("persistence-model", "persistence/model"),
+        ("device-owner", "persistence/device-owner"),
     ];
     let (imports, table) = (imports(), table());
     for (name, dir) in dirs {

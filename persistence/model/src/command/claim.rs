@@ -6,7 +6,7 @@
 
 use smb_types::{CreateAction, NtStatus};
 
-use crate::effects::{CommandResult, Effects, owned, refuse};
+use crate::effects::{CommandResult, Effects, live, owned, refuse};
 use crate::id::{Incarnation, NameClaim, OpenId};
 use crate::outcome::Outcome;
 use crate::record::OpenState;
@@ -22,9 +22,12 @@ pub(crate) fn claim(
     name: Option<NameClaim>,
     by: Incarnation,
 ) -> CommandResult {
-    let is_reserved = (state.open(id)).is_some_and(|open| open.state == OpenState::Reserved);
-    if is_reserved && state.level() >= level::CLAIMED_STREAMS {
-        super::confirm::reservation(state, fx, id, by)?;
+    let reserved = (state.open(id))
+        .filter(|open| open.state == OpenState::Reserved)
+        .and_then(|open| open.request.as_deref())
+        .filter(|it| it.incarnation == by && state.level() >= level::CLAIMED_STREAMS);
+    if let Some(request) = reserved {
+        live(state, fx, request.node, by)?;
         state.edit_open(id, |open| open.create_action = CreateAction::Created);
         return Ok(Outcome::Done);
     }

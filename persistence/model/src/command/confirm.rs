@@ -16,7 +16,7 @@ use crate::state::State;
 use crate::upgrade::level;
 
 /// The reservation, if this incarnation made it (its session may have ended since).
-pub(super) fn reservation(
+fn reservation(
     state: &State,
     fx: &mut Effects,
     id: OpenId,
