@@ -532,8 +532,9 @@ impl OpenAttempt<'_> {
                 self.complete(target, open, change).await
             }
             Outcome::Reserved { open, .. } => {
-                if target.key_of_new_stream() != stream
-                    || (stream.is_some() && !Box::pin(self.claim_stream(target, open)).await?)
+                // The stream's file is looked at last: it can be moved outside SMB during a wait.
+                if (stream.is_some() && !Box::pin(self.claim_stream(target, open)).await?)
+                    || target.key_of_new_stream() != stream
                 {
                     return (self.complete(target, open, Ok(FileChange::NameChanged))).await;
                 }

@@ -509,9 +509,12 @@ impl<'a> TargetFile<'a> {
     /// # Errors
     /// What the file system says.
     pub(super) fn is_gone(&self, handle: &BackendHandle) -> Result<bool, BackendError> {
+        if handle.stream.is_some() {
+            let key = self.tree.share.file_key(handle.file.key());
+            return Ok(self.key_of_new_stream() != Some(key));
+        }
         let names = self.asker.names();
-        let seen = blocking(|| names.look_again(&self.at, handle.file.as_ref()))?;
-        Ok(handle.stream.is_none() && seen.is_none())
+        Ok(blocking(|| names.look_again(&self.at, handle.file.as_ref()))?.is_none())
     }
 
     /// Metadata of a file that was made or overwritten.
