@@ -13,7 +13,7 @@ PROGRAM := $(ENV) && cargo build --bin holdfast && exec $$CARGO_TARGET_DIR/debug
 # For what computes for long.
 OPTIMISED := $(ENV) optimised && cargo build --profile optimised --features holdfast/jemalloc --bin holdfast --bin chaos
 
-.PHONY: help demo check test test-system package upgrade clusterfs storage machines systemd failover linux quic rdma conformance garbage soak chaos bench lint deny semver release-check
+.PHONY: help demo check test test-system package upgrade clusterfs storage machines systemd failover linux devices quic rdma conformance garbage soak chaos bench lint deny semver release-check
 .DEFAULT_GOAL := demo
 
 help: ## this list
@@ -58,6 +58,9 @@ systemd: ## the package under systemd in containers: late addresses, a boot with
 linux: ## the SMB client of Debian's kernel, under QEMU, against three nodes; as root
 	@chaos/scripts/setup.sh linux && $(ENV) && cargo build $(SYSTEM) --bin holdfast && \
 	  exec chaos/scripts/linux/run.sh $$CARGO_TARGET_DIR/debug/holdfast $(ARGS)
+
+devices: ## what failover storage assumes of iSCSI reservations and DRBD, on Debian's kernel under QEMU
+	@chaos/scripts/setup.sh devices && $(ENV) && exec chaos/scripts/linux/devices.sh $(ARGS)
 
 quic: ## SMB over QUIC: Samba's client and test suite, kills, attacks, and rates with and without compression; as root
 	@chaos/scripts/setup.sh machines && $(OPTIMISED) && exec chaos/scripts/transports/quic.sh $$CARGO_TARGET_DIR/optimised $(ARGS)

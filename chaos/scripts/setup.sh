@@ -5,6 +5,7 @@
 # `setup.sh tests`: also what `make test-system` needs: smbtorture, a domain controller, Ceph, Chromium and smaller tools.
 # `setup.sh clusterfs`: also GlusterFS, bindfs and the programs that format file systems.
 # `setup.sh linux`: also QEMU, what its guest is made of, and the programs that run there.
+# `setup.sh devices`: what `linux` needs, and the programs of iSCSI, DRBD and the device mapper.
 # `setup.sh machines`: what `clusterfs` and `linux` need, Ceph, the NFS server, and what installs and boots a Debian in a container.
 # Starts and enables no service. Says nothing and changes nothing when all of it is there.
 set -euo pipefail
@@ -79,7 +80,7 @@ if [[ ${1:-} =~ ^(clusterfs|machines)$ ]]; then
   command -v mkfs.btrfs >/dev/null || need+=(btrfs-progs)
   command -v ip >/dev/null || need+=(iproute2)
 fi
-if [[ ${1:-} =~ ^(linux|machines)$ ]]; then
+if [[ ${1:-} =~ ^(linux|devices|machines)$ ]]; then
   PATH=$PATH:/usr/sbin:/sbin
   command -v qemu-system-x86_64 >/dev/null || need+=(qemu-system-x86)
   command -v qemu-img >/dev/null || need+=(qemu-utils)
@@ -94,6 +95,11 @@ if [[ ${1:-} =~ ^(linux|machines)$ ]]; then
   command -v cpio >/dev/null || need+=(cpio)
   command -v git >/dev/null || need+=(git)
   command -v tc >/dev/null || need+=(iproute2)
+fi
+if [ "${1:-}" = devices ]; then
+  command -v iscsistart >/dev/null || need+=(open-iscsi)
+  command -v drbdsetup >/dev/null || need+=(drbd-utils)
+  command -v dmsetup >/dev/null || need+=(dmsetup)
 fi
 if ((${#need[@]})); then
   {

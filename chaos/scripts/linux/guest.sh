@@ -4,6 +4,8 @@
 # QEMU's options for the machine itself.
 GUEST_MACHINE=(-accel tcg -cpu max -m 1024 -nodefaults -display none -no-reboot -append "console=ttyS0 panic=-1 mitigations=off"
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap)
+GUEST_NETWORK=(-nic "tap,ifname=tap1,script=no,downscript=no,model=virtio-net-pci"
+  -nic "tap,ifname=tap2,script=no,downscript=no,model=virtio-net-pci")
 
 # Prints the module for this version of sid's kernel.
 cifs_with_witness() {
@@ -19,9 +21,10 @@ cifs_with_witness() {
 
 # Prints the folder with `vmlinuz` and `initrd`, which are made once: of the kernel that a package depends on, or with `sid`
 # of Debian sid's. With `sid-witness`, its SMB client is compiled again with the mount option `witness`, which Debian leaves out.
+# Further arguments name more modules to load.
 guest_image() {
   local package=${1:-linux-image-amd64} out work version vmlinuz module name
-  out=$CARGO_TARGET_DIR/linux-$(cat "${BASH_SOURCE[0]}" - <<<"$package" | sha256sum | cut -c1-12)
+  out=$CARGO_TARGET_DIR/linux-$(cat "${BASH_SOURCE[0]}" - <<<"$package ${*:2}" | sha256sum | cut -c1-12)
   [ -f "$out/initrd" ] && { echo "$out"; return; }
   work=$(mktemp -d)
   if [[ $package =~ ^sid(-witness)?$ ]]; then
@@ -42,7 +45,7 @@ guest_image() {
   mkdir -p "$out" "$work"/root/{bin,dev,host,modules}
   cp "$(command -v busybox)" "$work/root/bin/"
   for name in virtio_pci virtio_net 9pnet_virtio 9p aesni-intel cmac ccm gcm ctr ecb ghash sha512 md4 nls_utf8 cifs \
-    crc32c nbd loop quota_v2 ext4 xfs virtio_blk overlay cbc ceph nfsv4 nfsd; do
+    crc32c nbd loop quota_v2 ext4 xfs virtio_blk overlay cbc ceph nfsv4 nfsd "${@:2}"; do
     modprobe -d "$work/kernel" -S "$version" --show-depends "$name" 2>/dev/null || true
   done | awk '$1 == "insmod" && !seen[$2]++ {print $2}' | while read -r module; do
     name=$(basename "$module" .xz)
@@ -79,9 +82,7 @@ guest_start() {
   local image=$1 log=$2
   coproc GUEST {
     exec qemu-system-x86_64 "${GUEST_MACHINE[@]}" -kernel "$image/vmlinuz" -initrd "$image/initrd" \
-      -serial "file:$log" -serial stdio \
-      -nic tap,ifname=tap1,script=no,downscript=no,model=virtio-net-pci \
-      -nic tap,ifname=tap2,script=no,downscript=no,model=virtio-net-pci
+      -serial "file:$log" -serial stdio "${GUEST_NETWORK[@]}"
   }
   read -r -t 600 <&"${GUEST[0]}" || { echo "linux: the guest does not start" >&2; tail "$log" >&2; return 1; }
 }
