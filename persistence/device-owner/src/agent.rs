@@ -4,7 +4,7 @@
 //! No step relies on the node's lease or on a recent record, because a machine can freeze between any
 //! check and its step.
 
-use crate::device::{Activity, DeviceStatus, DrbdLink, MountStatus, Step, StepResult};
+use crate::device::{Activity, DeviceStatus, DrbdDisk, DrbdLink, MountStatus, Step, StepResult};
 use crate::record::{Command, Fence, Grant, Node, Phase, Record};
 
 /// What is next in an ownership.
@@ -57,8 +57,11 @@ impl Agent {
         record.phase_of(self.node) == Some(Phase::Serving) && self.ownership.is_some_and(is_mounted)
     }
 
-    /// Tells whether the I/O that DRBD has frozen must fail. Otherwise it resumes when
-    /// [`Command::Outdate`] has been accepted.
+    /// Tells whether DRBD's handler is refused, and the frozen I/O must fail. Otherwise the I/O resumes
+    /// when [`Command::Outdate`] has been accepted.
+    ///
+    /// The caller detaches the disk by force, and only then resumes the I/O. A step in progress may
+    /// wait for that, and no new one starts before its end.
     #[must_use]
     pub fn fails_frozen_io(&self, record: &Record) -> bool {
         record.phase_of(self.node).is_none()
@@ -74,7 +77,9 @@ impl Agent {
             discards_own_data: record.is_outdated(self.node),
         });
         let Some(own) = &mut self.ownership else {
-            return device.step_to_let_go().or(connect);
+            let can_attach = device.is_reachable && device.disk() == Some(DrbdDisk::Diskless);
+            let attach = can_attach.then_some(Step::Attach);
+            return device.step_to_let_go().or(attach).or(connect);
         };
         let key = own.grant;
         own.awaited = match own.stage {
@@ -126,19 +131,16 @@ impl Agent {
         let Some(Ownership { grant, stage, .. }) = self.ownership else {
             return self.report_of_standby(record, device);
         };
-        if device.drbd.is_some_and(|it| it.is_frozen) {
+        if device.is_usable() && device.drbd.is_some_and(|it| it.is_frozen) {
             return Some(Command::Outdate(grant));
         }
-        let is_in_sync = device.drbd.is_some_and(|it| {
-            it.is_up_to_date
-                && matches!(
-                    it.link,
-                    DrbdLink::Connected {
-                        is_peer_up_to_date: true,
-                        ..
-                    }
-                )
-        });
+        let is_in_sync = matches!(
+            device.link(),
+            Some(DrbdLink::Connected {
+                is_peer_up_to_date: true,
+                ..
+            })
+        );
         let is_unmounted = device.has_let_go();
         match stage {
             Stage::LetGo if !is_unmounted => None,
@@ -155,9 +157,7 @@ impl Agent {
     }
 
     fn report_of_standby(&self, record: &Record, device: &DeviceStatus) -> Option<Command> {
-        let is_fit = device.has_let_go()
-            && device.is_reachable
-            && device.drbd.is_none_or(|it| it.is_up_to_date);
+        let is_fit = device.has_let_go() && device.is_usable();
         let is_listed = record.standbys.contains(&self.node);
         if is_fit && !is_listed {
             return Some(Command::Standby(self.node, record.grant));
@@ -182,7 +182,7 @@ impl Agent {
         own.stage = match own.stage {
             _ if device.activity == Activity::Overdue => Stage::Stuck,
             Stage::Stuck => Stage::Stuck,
-            _ if phase == Phase::Leaving || !device.is_reachable || has_lost_mount => Stage::LetGo,
+            _ if phase == Phase::Leaving || !device.is_usable() || has_lost_mount => Stage::LetGo,
             Stage::Clean if device.has_let_go() => match record.fence {
                 Fence::Reservations => Stage::Register,
                 Fence::Drbd => Stage::Promote,
@@ -190,5 +190,45 @@ impl Agent {
             },
             stage => stage,
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::DrbdStatus;
+
+    /// The node was a standby, and has lost and attached its disk before the record heard of that.
+    #[test]
+    fn a_disk_that_is_only_consistent_gives_its_grant_back() {
+        let (node, grant) = (Node(1), Grant(1));
+        let mut record = Record::new(Fence::Drbd);
+        record.apply(Command::Standby(node, Grant(0))).unwrap();
+        let device = |disk| DeviceStatus {
+            is_reachable: true,
+            activity: Activity::Idle,
+            mount: MountStatus::Absent,
+            drbd: Some(DrbdStatus {
+                is_primary: false,
+                disk,
+                is_frozen: false,
+                link: DrbdLink::Connecting,
+            }),
+        };
+        assert_eq!(
+            Agent::new(node).step(&record, &device(DrbdDisk::UpToDate)),
+            Some(Step::Promote)
+        );
+
+        let (mut agent, device) = (Agent::new(node), device(DrbdDisk::Consistent));
+        assert_eq!(agent.step(&record, &device), None);
+        let is_unmounted = true;
+        assert_eq!(
+            agent.report(&record, &device),
+            Some(Command::Released {
+                grant,
+                is_unmounted
+            })
+        );
     }
 }

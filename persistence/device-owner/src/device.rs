@@ -16,14 +16,17 @@ pub enum Step {
     },
     /// Reserves the device for registrants only. Succeeds if this key has the reservation already.
     Reserve(Grant),
-    /// DRBD: leaves the peer, which then freezes.
+    /// DRBD: takes its disk back.
+    Attach,
+    /// DRBD: leaves the peer by force, which then freezes. Without force, the own disk would become
+    /// outdated, and the peer would write on.
     Disconnect,
     /// DRBD: waits for the peer.
     Connect {
         /// After a split brain, this disk takes the data of the peer.
         discards_own_data: bool,
     },
-    /// DRBD: becomes primary, never by force.
+    /// DRBD: becomes primary, never by force. Without its peer, this waits for the fence-peer handler.
     Promote,
     /// DRBD: becomes secondary.
     Demote,
@@ -82,14 +85,29 @@ pub enum DrbdLink {
     },
 }
 
+/// The state of DRBD's disk, by DRBD's names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DrbdDisk {
+    /// It has failed, or was detached.
+    Diskless,
+    /// A resynchronization has begun to overwrite it.
+    Inconsistent,
+    /// It has left a primary in order.
+    Outdated,
+    /// It was attached without its peer, which may have written alone.
+    Consistent,
+    /// It has all writes up to the end of the last connection.
+    UpToDate,
+}
+
 /// What DRBD shows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DrbdStatus {
     /// The own role.
     pub is_primary: bool,
     /// The state of the own disk.
-    pub is_up_to_date: bool,
-    /// The fence-peer handler waits for an answer, and I/O is frozen.
+    pub disk: DrbdDisk,
+    /// The fence-peer handler waits for an answer. A primary's I/O is frozen.
     pub is_frozen: bool,
     /// The connection.
     pub link: DrbdLink,
@@ -98,7 +116,7 @@ pub struct DrbdStatus {
 /// What a node sees. It must be read after the record that it is used with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DeviceStatus {
-    /// A recent read has found the expected file system, or DRBD has its disk.
+    /// A recent read of the LUN, or of DRBD's disk, has succeeded.
     pub is_reachable: bool,
     /// The steps.
     pub activity: Activity,
@@ -120,6 +138,18 @@ impl DeviceStatus {
     /// Tells whether this machine cannot write, and is not about to.
     pub(crate) fn has_let_go(&self) -> bool {
         self.activity == Activity::Idle && self.step_to_let_go().is_none()
+    }
+
+    /// Tells whether this machine may own the device.
+    ///
+    /// The record cannot tell that: a primary whose peer has lost its disk, or has left in order,
+    /// writes alone without asking. DRBD would promote a disk that is only consistent.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.is_reachable && self.disk().is_none_or(|it| it == DrbdDisk::UpToDate)
+    }
+
+    pub(crate) fn disk(&self) -> Option<DrbdDisk> {
+        self.drbd.map(|it| it.disk)
     }
 
     pub(crate) fn link(&self) -> Option<DrbdLink> {

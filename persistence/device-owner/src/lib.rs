@@ -11,5 +11,7 @@ mod record;
 mod simulation;
 
 pub use agent::Agent;
-pub use device::{Activity, DeviceStatus, DrbdLink, DrbdStatus, MountStatus, Step, StepResult};
+pub use device::{
+    Activity, DeviceStatus, DrbdDisk, DrbdLink, DrbdStatus, MountStatus, Step, StepResult,
+};
 pub use record::{Command, Fence, Grant, Node, Owner, Phase, Record, Refusal};

@@ -1,8 +1,9 @@
 //! A simulated machine: its node, its steps and its mount.
 
-use super::disks::{Connection, Write};
+use super::disks::Write;
+use super::drbd::{Connection, Role};
 use super::{Bug, Message, World};
-use crate::{Activity, Agent, DeviceStatus, Fence, MountStatus, Node, Step, StepResult};
+use crate::{Activity, Agent, DeviceStatus, DrbdDisk, Fence, MountStatus, Node, Step, StepResult};
 
 /// Ticks after which a step is overdue.
 const STEP_MAX: u64 = 150;
@@ -57,6 +58,12 @@ impl World {
             Some(_) => MountStatus::Working,
             None => MountStatus::Absent,
         };
+        let mut drbd = (self.fence == Fence::Drbd).then(|| self.drbd.status(index));
+        if self.has(Bug::TrustsConsistentDisk)
+            && let Some(drbd) = drbd.as_mut().filter(|it| it.disk == DrbdDisk::Consistent)
+        {
+            drbd.disk = DrbdDisk::UpToDate;
+        }
         DeviceStatus {
             is_reachable: machine.pathless_until <= self.now,
             activity: match &machine.running {
@@ -65,7 +72,7 @@ impl World {
                 None => Activity::Idle,
             },
             mount,
-            drbd: (self.fence == Fence::Drbd).then(|| self.drbd.status(index)),
+            drbd,
         }
     }
 
@@ -101,11 +108,8 @@ impl World {
             });
             return;
         }
-        if status.drbd.is_some_and(|it| it.is_frozen)
-            && agent.fails_frozen_io(record)
-            && let Some(mount) = &mut machine.mount
-        {
-            (mount.queued, mount.has_failed) = (None, true);
+        if status.drbd.is_some_and(|it| it.is_frozen) && agent.fails_frozen_io(record) {
+            self.drbd.refuse(index);
         }
         let command = agent.report(record, &status);
         if let Some(command) = command.filter(|_| reports && machine.partitioned_until <= self.now)
@@ -135,20 +139,33 @@ impl World {
         if step == Step::Unmount && machine.mount.as_ref().is_some_and(|it| it.queued.is_some()) {
             return;
         }
-        let is_cut_off = machine.pathless_until > self.now && step != Step::Unmount;
+        let is_drbd = self.fence == Fence::Drbd;
+        let needs_path = if is_drbd {
+            step == Step::Attach
+        } else {
+            step != Step::Unmount
+        };
+        let is_cut_off = machine.pathless_until > self.now && needs_path;
+        let has_begun =
+            is_drbd && matches!(self.drbd.disks[index].role, Role::Asking | Role::Refused);
         let fails = self.has_faults() && self.random.one_in(25);
-        let has_effect = !is_cut_off && (!fails || self.random.one_in(2));
-        let result = has_effect.then(|| self.take_effect(index, step));
-        let result = result.filter(|_| !fails).unwrap_or(StepResult::Failed);
-        self.machines[index].running.as_mut().unwrap().result = Some(result);
+        let has_effect = has_begun || (!is_cut_off && (!fails || self.random.one_in(2)));
+        let result = if has_effect {
+            self.take_effect(index, step)
+        } else {
+            Some(StepResult::Failed)
+        };
+        self.machines[index].running.as_mut().unwrap().result =
+            result.map(|it| if fails { StepResult::Failed } else { it });
     }
 
-    fn take_effect(&mut self, index: usize, step: Step) -> StepResult {
+    /// None: the step waits for DRBD's handler.
+    fn take_effect(&mut self, index: usize, step: Step) -> Option<StepResult> {
         match step {
             Step::Register(key) => self.lun.keys[index] = Some(key),
             Step::PreemptAndAbort { key, victim } => {
                 let Some(loser) = self.lun.preempt(index, key, victim) else {
-                    return StepResult::Conflict;
+                    return Some(StepResult::Conflict);
                 };
                 if !self.has(Bug::PreemptsWithoutAbort)
                     && let Some(mount) = &mut self.machines[loser].mount
@@ -159,7 +176,8 @@ impl World {
             Step::Reserve(key) if self.has(Bug::IgnoresConflict) => {
                 _ = self.lun.reserve(index, key)
             }
-            Step::Reserve(key) => return self.lun.reserve(index, key),
+            Step::Reserve(key) => return Some(self.lun.reserve(index, key)),
+            Step::Attach => return Some(self.drbd.attach(index)),
             Step::Disconnect => {
                 self.drbd.break_link();
                 self.drbd.disks[index].connection = Connection::StandAlone;
@@ -169,11 +187,16 @@ impl World {
                 self.drbd.disks[index].connection = Connection::Connecting { discards };
             }
             Step::Promote => return self.drbd.promote(index),
-            Step::Demote if self.machines[index].mount.is_some() => return StepResult::Failed,
-            Step::Demote => self.drbd.disks[index].is_primary = false,
+            Step::Demote if self.machines[index].mount.is_some() => {
+                return Some(StepResult::Failed);
+            }
+            Step::Demote => self.drbd.disks[index].role = Role::Secondary,
             Step::Mount => {
                 let last = match self.fence {
-                    Fence::Drbd => self.drbd.disks[index].last,
+                    Fence::Drbd => match self.drbd.source(index) {
+                        Some(disk) => disk.last,
+                        None => return Some(StepResult::Failed),
+                    },
                     Fence::Reservations | Fence::PowerOff => self.lun.last,
                 };
                 // A second mount on one machine shares the caches of the first.
@@ -192,7 +215,7 @@ impl World {
                 }
             }
         }
-        StepResult::Done
+        Some(StepResult::Done)
     }
 
     /// A client or the kernel's write-back begins a write.
@@ -202,15 +225,14 @@ impl World {
         let Some(mount) = machine.mount.as_mut().filter(|it| it.queued.is_none()) else {
             return;
         };
-        if is_admitted && machine.pathless_until <= self.now {
+        if is_admitted && (is_drbd || machine.pathless_until <= self.now) {
             let write = self.writes.after(mount.last);
             mount.queued = Some(write);
             if is_drbd {
-                self.drbd.disks[index].last = write;
+                self.drbd.write(index, write, false);
             }
         } else {
-            // DRBD lets it wait.
-            mount.has_failed |= !is_drbd || is_admitted;
+            mount.has_failed |= !(is_drbd && self.drbd.is_frozen(index));
         }
     }
 
@@ -221,17 +243,19 @@ impl World {
             return Ok(());
         };
         let is_drbd = self.fence == Fence::Drbd;
-        let Some(write) = mount
-            .queued
-            .take_if(|_| !is_drbd || self.drbd.admits(index))
-        else {
+        let waits = is_drbd && self.drbd.is_frozen(index);
+        let Some(write) = mount.queued.take_if(|_| !waits) else {
             return Ok(());
         };
+        if is_drbd && !self.drbd.admits(index) {
+            mount.has_failed = true;
+            return Ok(());
+        }
         if !is_drbd && std::mem::replace(&mut self.lun.last, write) != mount.last {
             return Err("a mount has written over the writes of another one");
         }
-        if is_drbd && self.drbd.is_connected() {
-            self.drbd.disks[1 - index].last = write;
+        if is_drbd {
+            self.drbd.write(index, write, true);
         }
         mount.last = write;
         if is_served {
@@ -251,9 +275,7 @@ impl World {
             ..Machine::default()
         };
         if self.fence == Fence::Drbd {
-            self.drbd.break_link();
-            let disk = &mut self.drbd.disks[index];
-            (disk.is_primary, disk.connection) = (false, Connection::StandAlone);
+            self.drbd.power_off(index);
         }
     }
 }

@@ -5,9 +5,11 @@
 //! acknowledged writes. When the faults end, one node must serve and all others become standbys.
 
 mod disks;
+mod drbd;
 mod machine;
 
-use self::disks::{Drbd, Lun, Write, Writes};
+use self::disks::{History, Lun, Write};
+use self::drbd::Drbd;
 use self::machine::{Machine, node};
 use crate::{Agent, Command, Fence, Record};
 
@@ -29,6 +31,7 @@ enum Bug {
     AcceptsLateInSync,
     PromotesOutdated,
     AlwaysDiscards,
+    TrustsConsistentDisk,
     AssumesPowerOff,
 }
 
@@ -69,7 +72,7 @@ struct World {
     lun: Lun,
     drbd: Drbd,
     link_down_until: u64,
-    writes: Writes,
+    writes: History,
     acknowledged: Write,
 }
 
@@ -90,9 +93,9 @@ impl World {
             machines: (0..count).map(|_| Machine::default()).collect(),
             has_mounted: [false; 3],
             lun: Lun::default(),
-            drbd: Drbd::default(),
+            drbd: Drbd::new(),
             link_down_until: 0,
-            writes: Writes(vec![0]),
+            writes: History::new(),
             acknowledged: 0,
         }
     }
@@ -143,27 +146,31 @@ impl World {
                     self.send(Message::Resume(index, connections));
                 }
             }
-            Message::Resume(index, connections) => {
-                let is_current = connections == self.drbd.connections && !self.drbd.is_connected();
-                self.drbd.disks[index].is_peer_outdated |= is_current;
-            }
+            Message::Resume(index, connections) => self.drbd.resume(index, connections),
         }
     }
 
     fn make_fault(&mut self, index: usize) {
         let until = self.now + 1 + self.random.below(FAULT_MAX);
         let machine = &mut self.machines[index];
-        match self.random.below(10) {
+        let is_drbd = self.fence == Fence::Drbd;
+        match self.random.below(11) {
             0 => self.power_off(index, until),
             1 => machine.agent = None,
             2 | 3 => machine.frozen_until = until,
             4 => machine.hung_until = until,
-            5 => machine.pathless_until = until,
+            5 => {
+                machine.pathless_until = until;
+                if is_drbd {
+                    self.drbd.detach(index);
+                }
+            }
             6 => machine.partitioned_until = until,
-            7 | 8 if self.fence == Fence::Drbd => {
+            7 | 8 if is_drbd => {
                 self.drbd.break_link();
                 self.link_down_until = self.now + self.random.below(FAULT_MAX / 4);
             }
+            9 if is_drbd => self.drbd.leave_in_order(index),
             _ => _ = self.apply(Command::Move(node(index))),
         }
     }
@@ -217,7 +224,7 @@ impl World {
             0 if self.has_faults() && self.random.one_in(2) => self.make_fault(index),
             1..=4 => self.lead(index),
             5..=8 => self.complete_write(index)?,
-            9..=12 if self.link_down_until <= self.now => self.drbd.work(&self.writes),
+            9..=12 if self.link_down_until <= self.now => self.drbd.work(),
             13..=18 if runs => self.begin_write(index),
             19..=34 if runs => self.follow_log(index),
             35..=56 if runs => self.decide(index),
@@ -301,6 +308,7 @@ fn planted_bugs_are_found() {
         (Fence::Drbd, Bug::AcceptsLateInSync),
         (Fence::Drbd, Bug::PromotesOutdated),
         (Fence::Drbd, Bug::AlwaysDiscards),
+        (Fence::Drbd, Bug::TrustsConsistentDisk),
         (Fence::PowerOff, Bug::AssumesPowerOff),
     ] {
         let fails = |seed| World::new(fence, Some(bug), seed).run().is_err();
