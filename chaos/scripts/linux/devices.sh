@@ -1,7 +1,7 @@
 #!/bin/bash
 # `devices.sh [lun] [drbd]`: checks what docs/design/failover-storage.md assumes of persistent reservations and of DRBD,
 # on Debian's kernel under QEMU. Target, initiators and both DRBD peers share that guest, which has no network.
-# Needs no root. HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64.
+# HOLDFAST_LINUX_KERNEL names another kernel metapackage than linux-image-amd64.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 PATH=$PATH:/usr/sbin:/sbin
