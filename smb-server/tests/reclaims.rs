@@ -518,3 +518,70 @@ async fn a_replaced_file_is_not_renamed_before_it_is_marked_for_deletion() {
         .await;
     assert_eq!(answer.0.status(), NtStatus::DELETE_PENDING);
 }
+
+fn rename_to(file_id: FileId, name: &str) -> SetInfoRequest {
+    let rename = FileRenameInformation {
+        file_name: name.to_owned(),
+        ..FileRenameInformation::default()
+    };
+    let class = FileClass::Rename.to_wire();
+    SetInfoRequest::file(class, file_id, body(|out| rename.encode(out)))
+}
+
+/// The scene's handle may rename its file, which has the second name `b`.
+async fn linked_scene() -> (Scene, Machine) {
+    let (mut scene, mut client) = Scene::new(0, &[]).await;
+    client.close(scene.file_id).await;
+    let persistent = CreateContextRequest::DurableRequestV2(DurableRequestV2 {
+        timeout_ms: 0,
+        flags: dh2q::FLAG_PERSISTENT,
+        create_guid: CREATE_GUID,
+    });
+    let create = CreateRequest {
+        desired_access: AccessMask::DELETE,
+        ..request(persistent)
+    };
+    scene.file_id = client.open(&create).await;
+    fs::hard_link(scene.at("vm/disks/a"), scene.at("b")).unwrap();
+    (scene, client)
+}
+
+/// Sends a rename whose commands get no answer from the store, and gives the client a new connection.
+async fn rename_without_outcome(scene: &Scene, mut client: Machine, name: &str) -> Machine {
+    let request = rename_to(scene.file_id, name);
+    scene.rig.store.set_mute(true);
+    let send = |out: &mut Vec<u8>| request.encode(out);
+    _ = client.client.try_request(Command::SetInfo, send).await;
+    scene.rig.store.set_mute(false);
+    scene.reconnect(client).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_rename_to_another_link_of_the_file_leaves_both_names() {
+    let (scene, client) = linked_scene().await;
+    let mut client = rename_without_outcome(&scene, client, "b").await;
+    let file_id = scene.reclaim(&mut client).await.unwrap();
+    assert!(scene.at("vm/disks/a").exists() && scene.at("b").exists());
+    let answer = client.set(&rename_to(file_id, "b")).await;
+    assert_eq!(answer, Err(NtStatus::OBJECT_NAME_COLLISION));
+    assert_eq!(client.set(&rename_to(file_id, r"vm\disks\A")).await, Ok(()));
+    assert!(scene.at("vm/disks/A").exists() && scene.at("b").exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_clean_up_of_a_failed_rename_leaves_that_of_the_reclaimed_handle_alone() {
+    let (scene, client) = linked_scene().await;
+    let mut client = rename_without_outcome(&scene, client, "c").await;
+    let open = OpenId(scene.reclaim(&mut client).await.unwrap().persistent);
+    (scene.rig.store).apply(&persistence_model::Command::RenameIntent {
+        open,
+        new_path: "b".to_owned(),
+        replace: true,
+        target: None,
+        claim: None,
+        by: scene.rig.store.incarnation(),
+    });
+    // The paused clock passes the time of the clean-up's next try.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert!(scene.at("vm/disks/a").exists());
+}

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use persistence_model::PendingDelete;
 use smb_backend::{
-    BackendError, CreateArgs, FileKey, FileKind, Metadata, MustBe, OpenHow, RelPath, Security,
-    SetBasic, Stability, Want,
+    BackendError, CreateArgs, Entry, FileKey, FileKind, Metadata, MustBe, OpenHow, RelPath,
+    Security, SetBasic, Stability, Want,
 };
 use smb_types::{CreateAction, CreateDisposition};
 
@@ -138,6 +138,18 @@ impl Names {
         to: &RelPath,
         stability: Stability,
     ) -> Result<(), BackendError> {
+        match self.link_beside(from, to)? {
+            Some(old) => (self.backend).unlink(&old.path, Some(old.metadata.key), stability),
+            None => Ok(()),
+        }
+    }
+
+    /// What is at `from`, if `to` is another hard link of that file.
+    pub(crate) fn link_beside(
+        &self,
+        from: &RelPath,
+        to: &RelPath,
+    ) -> Result<Option<Entry>, BackendError> {
         // The two names may be those of a symbolic link.
         let look = |path: &RelPath| {
             let directory = self.backend.lookup(&path.parent().unwrap_or_default())?;
@@ -148,19 +160,14 @@ impl Names {
         };
         let old = match look(from) {
             Err(BackendError::NotFound { .. } | BackendError::ParentNotFound { .. }) => {
-                return Ok(());
+                return Ok(None);
             }
             found => found?,
         };
         let new = look(to)?;
         let are_two =
             old.path != new.path && old.metadata.key == new.metadata.key && old.metadata.links > 1;
-        if are_two {
-            self.backend
-                .unlink(&old.path, Some(old.metadata.key), stability)
-        } else {
-            Ok(())
-        }
+        Ok(are_two.then_some(old))
     }
 
     /// Links.

@@ -99,6 +99,10 @@ async fn release(server: &Server, open: &Open) -> Result<(), Refusal> {
     let renamed = match (&record.pending_path, &open.tree.share.io) {
         (Some(_), Some(io)) => {
             let _slot = io.slot().await;
+            // After a reclaim, this is a rename in progress, whose old name the look could remove.
+            if open.ended.is_cancelled() {
+                return Ok(());
+            }
             Some(create::renamed_key(&open.tree.share, &record)?)
         }
         _ => None,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use persistence_model::{Command, ShareId};
-use smb_backend::{FileKey, RelPath};
+use smb_backend::{BackendError, FileKey, RelPath};
 use smb_proto::{
     info::{FileRenameInformation, NotifyAction, RenameFlags},
     message::change_notify::CompletionFilter,
@@ -37,6 +37,8 @@ use crate::{
     state::{Open, Server},
     store::StoreExt as _,
 };
+
+const TAKEN: Refusal = Refusal::new(NtStatus::OBJECT_NAME_COLLISION, "the new name is taken");
 
 /// Tells whether a rename is that of a stream. A POSIX name may have a colon.
 pub(super) fn is_of_stream(open: &Open, info: &FileRenameInformation) -> bool {
@@ -151,6 +153,9 @@ async fn try_rename(
         may => may?,
     };
     let replaced = check_occupant(open, &new_name, info.flags)?;
+    if !info.replaces() && is_own_link(caller, open, asker, &from, &new_name)? {
+        return Err(TAKEN);
+    }
     Box::pin(prepare(caller, open, asker, to, replaced)).await?;
     let is_unchanged = |caller: &dyn Caller| {
         conflicts::check_still_owned(caller, open)?;
@@ -251,6 +256,25 @@ async fn prepare(
     new_name::check_directory_sharing(caller, open, to).await
 }
 
+/// Tells whether the new name is another hard link of the open's file. The file system would refuse
+/// the rename too, but once it is announced, two such names look like one that is half done.
+fn is_own_link(
+    caller: &dyn Caller,
+    open: &Open,
+    asker: &Asker,
+    from: &RelPath,
+    to: &NewName,
+) -> Result<bool, Refusal> {
+    let has_links = to.occupant.as_ref().is_some_and(|it| it.links > 1);
+    if open.is_directory || !has_links || is_being_renamed(caller, open) {
+        return Ok(false);
+    }
+    match blocking(|| asker.names().link_beside(from, to.at.path())) {
+        Err(BackendError::NotFound { .. } | BackendError::ParentNotFound { .. }) => Ok(false),
+        old => Ok(old?.is_some()),
+    }
+}
+
 /// What is at the new name must be replaceable; tells its key.
 // MS-FSA 2.1.5.15.12
 fn check_occupant(
@@ -266,10 +290,7 @@ fn check_occupant(
         return Ok(None);
     }
     if !flags.contains(RenameFlags::REPLACE_IF_EXISTS) {
-        return Err(Refusal::new(
-            NtStatus::OBJECT_NAME_COLLISION,
-            "the new name is taken",
-        ));
+        return Err(TAKEN);
     }
     if occupant.is_directory() {
         return Err(Refusal::new(
