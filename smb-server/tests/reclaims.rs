@@ -571,8 +571,10 @@ async fn an_interrupted_rename_to_another_link_of_the_file_leaves_both_names() {
 #[tokio::test(start_paused = true)]
 async fn the_clean_up_of_a_failed_rename_leaves_that_of_the_reclaimed_handle_alone() {
     let (scene, client) = linked_scene().await;
+    let open = OpenId(scene.file_id.persistent);
+    let former = Arc::downgrade(&scene.rig.server.open(open).unwrap());
     let mut client = rename_without_outcome(&scene, client, "c").await;
-    let open = OpenId(scene.reclaim(&mut client).await.unwrap().persistent);
+    scene.reclaim(&mut client).await.unwrap();
     (scene.rig.store).apply(&persistence_model::Command::RenameIntent {
         open,
         new_path: "b".to_owned(),
@@ -581,7 +583,10 @@ async fn the_clean_up_of_a_failed_rename_leaves_that_of_the_reclaimed_handle_alo
         claim: None,
         by: scene.rig.store.incarnation(),
     });
-    // The paused clock passes the time of the clean-up's next try.
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    // The clean-up holds the open of the former connection until it ends.
+    assert!(former.strong_count() > 0);
+    while former.strong_count() > 0 {
+        tokio::time::advance(std::time::Duration::from_millis(10)).await;
+    }
     assert!(scene.at("vm/disks/a").exists());
 }
