@@ -112,6 +112,12 @@ pub trait BackendFactory: Send + Sync + 'static {
         Box::pin(async { Some(false) })
     }
 
+    /// Tells whether the failover storage of a share has failed at this node, so that its clients
+    /// must continue at the next owner. Writes to the storage.
+    fn has_lost_device(&self, _share: ShareId) -> bool {
+        false
+    }
+
     /// None: the share's storage blocks no files. Does not block.
     fn recovery(&self, _share: ShareId) -> Option<Arc<dyn crate::recovery::StorageRecovery>> {
         None

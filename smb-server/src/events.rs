@@ -176,6 +176,7 @@ fn handle(server: &Arc<Server>, event: &Event) {
         | Event::NodeDraining { .. }
         | Event::NodeAddresses { .. }
         | Event::ShareMoved { .. }
+        | Event::StorageChanged { .. }
         | Event::ShareTrouble { .. }
         | Event::OpenReclaimed { .. }
         // The next logon reads them in the records.

@@ -1,17 +1,20 @@
-//! The replicated record of one device, and the commands that change it.
+//! The replicated record of one device, and the commands that change it. The positions of fields
+//! and variants are part of the format.
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
+
 /// A file server.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Node(pub u64);
 
 /// Numbers the ownerships of a device, from 1. It is also the owner's reservation key.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Grant(pub u64);
 
 /// What keeps a former owner from writing.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Fence {
     /// The persistent reservations of a LUN.
     Reservations,
@@ -22,7 +25,7 @@ pub enum Fence {
 }
 
 /// How far an ownership has come.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Phase {
     /// The owner fences the former one, and mounts.
     Taking,
@@ -33,7 +36,7 @@ pub enum Phase {
 }
 
 /// The node that has the last grant.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Owner {
     /// Which one.
     pub node: Node,
@@ -43,7 +46,7 @@ pub struct Owner {
 
 /// A change of the record. The caller drops those of an incarnation that has ended. Any other one
 /// may be late, or come twice.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// The node could take over, and has no mount. The grant is the last one that it has seen.
     Standby(Node, Grant),
@@ -69,6 +72,14 @@ pub enum Command {
     /// DRBD: both disks are up to date. The number is [`Record::outdatings`] before the owner saw
     /// that.
     InSync(Grant, u64),
+    /// The owner leaves, and no node gets a grant.
+    Pause,
+    /// A check of a paused device takes so many keys after this grant, which must be the last one.
+    TakeKeys(Grant, u32),
+    /// Ends the pause, unless another check has taken keys after this grant.
+    Resume(Grant),
+    /// DRBD: an operator chooses this node's disk, and gives up the writes that it lacks.
+    Trust(Node),
 }
 
 /// Why a command has changed nothing.
@@ -83,10 +94,13 @@ pub enum Refusal {
     /// The target of a move lacks acknowledged writes.
     #[error("the disk of that node is outdated: wait for its resynchronization")]
     Outdated,
+    /// The command is only for a device without an owner.
+    #[error("the device has an owner")]
+    Owned,
 }
 
 /// Who owns a device, and who may be next.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Record {
     /// What keeps a former owner from writing.
     pub fence: Fence,
@@ -107,6 +121,8 @@ pub struct Record {
     pub only_current: Option<Node>,
     /// How often a disk was declared outdated.
     pub outdatings: u64,
+    /// No node gets a grant, because the device is being checked or removed.
+    pub is_paused: bool,
 }
 
 impl Record {
@@ -123,6 +139,7 @@ impl Record {
             unfenced: None,
             only_current: None,
             outdatings: 0,
+            is_paused: false,
         }
     }
 
@@ -138,11 +155,38 @@ impl Record {
         self.only_current.is_some_and(|it| it != node)
     }
 
+    /// The standbys that could get the next grant.
+    pub fn successors(&self) -> impl Iterator<Item = Node> {
+        (self.standbys.iter().copied()).filter(|node| !self.is_outdated(*node))
+    }
+
     /// Carries a command out, and grants a free device to a standby.
     ///
     /// # Errors
     /// Nothing has changed.
     pub fn apply(&mut self, command: Command) -> Result<(), Refusal> {
+        self.apply_preferring(command, |_| true)
+    }
+
+    /// The same, with the standbys that come before the others.
+    ///
+    /// # Errors
+    /// Nothing has changed.
+    pub fn apply_preferring(
+        &mut self,
+        command: Command,
+        is_preferred: impl Fn(Node) -> bool,
+    ) -> Result<(), Refusal> {
+        self.change(command)?;
+        self.grant_if_free(is_preferred);
+        assert!(
+            self.owner.is_none_or(|it| !self.is_outdated(it.node)),
+            "an outdated disk has the grant"
+        );
+        Ok(())
+    }
+
+    fn change(&mut self, command: Command) -> Result<(), Refusal> {
         match command {
             Command::Standby(node, seen) => {
                 if seen != self.grant || self.phase_of(node).is_some() {
@@ -183,14 +227,33 @@ impl Record {
                 self.owner_of(grant)?;
                 self.only_current = None;
             }
-            Command::PoweredOff(_) | Command::InSync(..) => return Err(Refusal::Stale),
+            Command::Pause => {
+                self.is_paused = true;
+                self.ask_owner_to_leave();
+            }
+            Command::TakeKeys(..) | Command::Trust(_) if self.owner.is_some() => {
+                return Err(Refusal::Owned);
+            }
+            Command::TakeKeys(last, count) if self.is_paused && last == self.grant => {
+                self.grant.0 += u64::from(count);
+            }
+            Command::Resume(last) if last == self.grant => self.is_paused = false,
+            Command::Trust(node) => {
+                self.only_current = Some(node);
+                self.outdatings += 1;
+            }
+            Command::PoweredOff(_)
+            | Command::InSync(..)
+            | Command::TakeKeys(..)
+            | Command::Resume(_) => return Err(Refusal::Stale),
         }
-        self.grant_if_free();
-        assert!(
-            self.owner.is_none_or(|it| !self.is_outdated(it.node)),
-            "an outdated disk has the grant"
-        );
         Ok(())
+    }
+
+    const fn ask_owner_to_leave(&mut self) {
+        if let Some(owner) = &mut self.owner {
+            owner.phase = Phase::Leaving;
+        }
     }
 
     fn owner_of(&mut self, grant: Grant) -> Result<&mut Owner, Refusal> {
@@ -209,19 +272,16 @@ impl Record {
             return Err(Refusal::NoStandby);
         }
         self.next = Some(to);
-        if let Some(owner) = &mut self.owner {
-            owner.phase = Phase::Leaving;
-        }
+        self.ask_owner_to_leave();
         Ok(())
     }
 
-    fn grant_if_free(&mut self) {
-        if self.owner.is_some() || self.unfenced.is_some() {
+    fn grant_if_free(&mut self, is_preferred: impl Fn(Node) -> bool) {
+        if self.owner.is_some() || self.unfenced.is_some() || self.is_paused {
             return;
         }
-        let mut candidates = self.next.iter().chain(&self.standbys).copied();
-        let is_able = |node: &Node| self.standbys.contains(node) && !self.is_outdated(*node);
-        let Some(node) = candidates.find(is_able) else {
+        let rank = |node: &Node| (Some(*node) != self.next, !is_preferred(*node));
+        let Some(node) = self.successors().min_by_key(rank) else {
             return;
         };
         let phase = Phase::Taking;

@@ -86,7 +86,7 @@ impl State {
                 at_most,
             } => command::node::end(self, fx, *node, *incarnation, *at_most),
             Command::NodeDrain { node, on } => command::node::drain(self, fx, *node, *on),
-            Command::NodeRemove { node } => command::node::remove(self, *node),
+            Command::NodeRemove { node } => command::node::remove(self, fx, *node),
             Command::SessionOpen {
                 session,
                 node,

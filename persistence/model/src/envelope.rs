@@ -112,6 +112,8 @@ pub enum Kind {
     Freshness = 50,
     /// `FenceLock`. Written from format level 9 on.
     FenceLock = 51,
+    /// `Device`. Written from format level 9 on.
+    Device = 52,
     /// `Command`.
     Command = 64,
     /// `Applied`.
@@ -120,7 +122,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds of records.
-    pub const RECORDS: [Self; 46] = [
+    pub const RECORDS: [Self; 47] = [
         Self::Cluster,
         Self::Node,
         Self::Session,
@@ -167,6 +169,7 @@ impl Kind {
         Self::ShareServers,
         Self::Freshness,
         Self::FenceLock,
+        Self::Device,
     ];
 }
 

@@ -228,6 +228,14 @@ pub enum Event {
         /// They are blocked.
         on: bool,
     },
+    /// A failover storage was added, changed or removed, or its ownership has another phase. From
+    /// level 9.
+    StorageChanged {
+        /// Its name.
+        name: String,
+        /// Its owner.
+        owner: Option<NodeId>,
+    },
 }
 
 /// A handle that its client can no longer reclaim.

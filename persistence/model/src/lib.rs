@@ -32,6 +32,7 @@ pub use command::configure::ConfigCommand;
 pub use command::incident::IncidentCommand;
 pub use command::share_definition::{ShareConfig, ShareDefinition};
 pub use command::storage::StorageCommand;
+pub use command::storage::device::DeviceCommand;
 pub use command::storage::journal::{JOURNALS_MAX, JournalCommand};
 pub use command::volume::{AclCommand, AclStep, ServeCommand, VolumeCommand};
 pub use command::{
@@ -51,6 +52,7 @@ pub use invariant::BrokenInvariant;
 pub use outcome::{Applied, DurableGrant, Grant, LeaseGrant, Outcome, Rejection};
 pub use record::block::client_ip;
 pub use record::cached_writes::{CachedWrites, WriteCache, WriteState};
+pub use record::device::{Device, DeviceConfig, DeviceFileSystem, DeviceSource, FileSystemKind};
 pub use record::handle_state::{HandleState, Listing, ListingPosition};
 pub use record::incidents::{Crashes, Incidents, OutOfService};
 pub use record::journal::{JournalHolder, JournalRecord};

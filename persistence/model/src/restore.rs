@@ -84,7 +84,8 @@ impl State {
             sessions: self.sessions.len(),
             opens: self.opens.len(),
             opens_kept: 0,
-            storages: (options.renamed.as_ref()).map_or(0, |_| self.storages().len()),
+            storages: (options.renamed.as_ref())
+                .map_or(0, |_| self.storages().len() + self.devices.len()),
             deletes: self.pending_deletes.len()
                 + self
                     .files
@@ -120,6 +121,7 @@ impl State {
         self.flush_marks.clear();
         self.free_addresses(options.renamed.is_some());
         self.inherit_volumes(options.renamed.is_some());
+        crate::command::storage::device::restore(&mut self, options.renamed.is_some());
         self.pending_deletes.clear();
         self.blocks.values_mut().for_each(|block| block.since = now);
         let cluster = self.cluster.as_mut().ok_or(RestoreError::NotInitialised)?;

@@ -379,6 +379,8 @@ fn commands_and_records_are_read_and_written() {
     kinds.insert(codec::Kind::ShareServers as u8);
     // And `freshness.rs`.
     kinds.insert(codec::Kind::Freshness as u8);
+    // And `devices.rs`.
+    kinds.insert(codec::Kind::Device as u8);
     // And `fence.rs`.
     kinds.extend(
         [

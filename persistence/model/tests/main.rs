@@ -15,6 +15,7 @@ mod configure;
 mod crowds;
 mod dates;
 mod delegation;
+mod devices;
 mod disconnected;
 mod domain;
 mod fence;

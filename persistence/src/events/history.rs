@@ -349,7 +349,9 @@ fn bytes_of(event: &Event) -> usize {
             path, user, client, ..
         } => path.len() + user.len() + client.len(),
         Event::ClientsLeft { clients, .. } => size_of_val(clients.as_slice()),
-        Event::UserChanged { name } | Event::GroupChanged { name } => name.len(),
+        Event::UserChanged { name }
+        | Event::GroupChanged { name }
+        | Event::StorageChanged { name, .. } => name.len(),
         Event::NodeUp { .. }
         | Event::NodeDown { .. }
         | Event::NodeDraining { .. }

@@ -17,6 +17,7 @@ pub(crate) fn events_between(old: &State, new: &State) -> Vec<Event> {
     sessions(old, new, &mut events);
     blocks(old, new, &mut events);
     addresses(old, new, &mut events);
+    devices(old, new, &mut events);
     files(old, new, &mut events);
     names(old, new, &mut events);
     let due = new
@@ -83,6 +84,19 @@ fn unfenced(old: &State, new: &State, events: &mut Vec<Event>) {
         let differs = |node: &_| from.unfenced_incarnation(*node) != to.unfenced_incarnation(*node);
         let nodes = from.unfenced_nodes().filter(differs);
         events.extend(nodes.map(|node| Event::FilesBlocked { node, on }));
+    }
+}
+
+fn devices(old: &State, new: &State, events: &mut Vec<Event>) {
+    let names = BTreeSet::from_iter(old.devices().chain(new.devices()).map(|it| &it.name));
+    for name in names
+        .into_iter()
+        .filter(|it| old.device(it) != new.device(it))
+    {
+        events.push(Event::StorageChanged {
+            name: name.clone(),
+            owner: new.device(name).and_then(|it| it.owner()),
+        });
     }
 }
 

@@ -84,7 +84,7 @@ pub use posix::{
     FileSystem, WaitForRecovery, expect_blocked, forget_blocked, set_former_share_roots,
 };
 pub use posix::{FuseLimits, Marker, VisibilityFile, VolumeOwner, VolumeStatus, inspect_volume};
-pub use posix::{MountIdentity, is_server_user, umask, untrusted_files};
+pub use posix::{MountIdentity, is_server_user, mounted_on, umask, untrusted_files};
 pub use security::{
     DescriptorStore, ModeLimit, NewPermissions, PosixEntry, PosixWho, Security, StoredDescriptor,
     UNFINISHED_MODE, UnixBasis, UnixOwner,

@@ -115,6 +115,7 @@ fn run(command: &Command) -> Result<(), Failure> {
         Command::CephConnection => holdfast_ceph::librados::run(),
         Command::CephProbe => holdfast_ceph::librados::probe(),
         Command::CephRecovery => holdfast_ceph::recovery::process::run(),
+        Command::DrbdFencePeer => holdfast_storage::device::fence_peer::run(),
         Command::RunPrograms => programs::helper::run(),
         Command::WatchExit => holdfast_base::process::exit_watcher::run(),
         Command::Manual(args) => command::manual::write(args),

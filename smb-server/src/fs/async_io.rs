@@ -43,7 +43,8 @@ pub(super) fn may_extend_first(server: &Server, open: &Open) -> bool {
     !open.share_access.contains(ShareAccess::WRITE)
         && !open.is_posix()
         && has_company(open)
-        && server.store.is_fenced_or_alone()
+        && (server.store.is_fenced_or_alone()
+            || (open.inner_mount().is_none() && server.is_on_device(open.tree.share.share_id)))
 }
 
 /// The file's asynchronous side, if a transfer is to go that way.

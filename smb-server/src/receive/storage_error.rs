@@ -2,7 +2,8 @@
 //!
 //! File descriptors die while their mount lives when a CephFS client is evicted and reconnects, or
 //! an NFS server forgets its file handles. The client is then disconnected instead of being given
-//! the error: it reclaims its handles, which opens the files again, and repeats the request.
+//! the error: it reclaims its handles, which opens the files again, and repeats the request. The
+//! same holds when the device of a failover storage fails.
 
 use std::sync::Arc;
 
@@ -30,20 +31,31 @@ pub(super) fn judge(ctx: &RequestContext, refusal: Refusal) -> Refusal {
         return refusal;
     };
     let share = &tree.share;
-    if !may_be_lost.contains(&refusal.status) {
+    // ext4 becomes read-only when its device fails.
+    let is_read_only = refusal.status == NtStatus::MEDIA_WRITE_PROTECTED;
+    if !may_be_lost.contains(&refusal.status) && !is_read_only {
         return refusal;
     }
     let file_id = *ctx.request.file_id.lock();
     let open = file_id.and_then(|id| session.open(id));
     let inner = open.as_ref().and_then(|open| open.inner_mount());
-    if inner.map_or(!share.is_on_shared_storage(), ShareMount::is_local) {
-        return refusal;
-    }
     // Lost data must be reported, whatever becomes of the handle.
     let is_lossless = open
         .as_ref()
         .is_none_or(|open| open.unsynced.lock().is_empty());
     let can_reclaim = is_lossless && connection_loss::keeps_handles(session, share.share_id);
+    if inner.is_none() && ctx.server.is_on_device(share.share_id) {
+        let has_failed = || ctx.server.backends().has_lost_device(share.share_id);
+        let is_dead = !ctx.server.is_in_use(share) || waiting(has_failed);
+        return if is_dead && can_reclaim {
+            RECONNECT
+        } else {
+            refusal
+        };
+    }
+    if is_read_only || inner.map_or(!share.is_on_shared_storage(), ShareMount::is_local) {
+        return refusal;
+    }
     let is_dead = is_mount_lost(ctx, share, inner)
         || (can_reclaim
             && refusal.status == NtStatus::FILE_INVALID

@@ -4,9 +4,10 @@ use std::{
     collections::BTreeSet,
     net::IpAddr,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
-use persistence_model::{Node, NodeState, OfflineCaching, ShareOption, ShareTrouble};
+use persistence_model::{Node, NodeState, OfflineCaching, ShareOption, ShareTrouble, State};
 use smb_backend::RelPath;
 use smb_proto::message::{
     error_response::{ERROR_ID_SHARE_REDIRECT, REDIRECT_ADDRESSES_MAX, ShareRedirect},
@@ -17,6 +18,7 @@ use smb_proto::message::{
     },
 };
 use smb_types::{AccessMask, Dialect, NtStatus, upcase::eq_ignore_case};
+use tokio::time::{Instant, sleep};
 
 use super::RequestContext;
 use crate::{
@@ -31,6 +33,9 @@ use crate::{
 
 /// What IPC$ offers at most: reading, writing and waiting on pipes.
 const PIPE_ACCESS: AccessMask = AccessMask(0x0012_019F);
+/// Longest wait for the new owner of a failover storage, and the pause between two checks.
+const OWNER_WAIT: Duration = Duration::from_secs(20);
+const OWNER_PAUSE: Duration = Duration::from_millis(10);
 
 /// Answers the request.
 // MS-SMB2 3.3.5.7
@@ -223,6 +228,7 @@ async fn root_of(
 /// time out meanwhile.
 async fn open_share(ctx: &RequestContext, name: &str) -> Result<Arc<Share>, Refusal> {
     let server = &ctx.server;
+    Box::pin(wait_for_owner(server, name)).await;
     let with_handles_away = server.store.with_state(|state| {
         let share = state.share_by_name(name)?;
         (state.detached_count() > 0).then_some(share.id)
@@ -235,6 +241,19 @@ async fn open_share(ctx: &RequestContext, name: &str) -> Result<Arc<Share>, Refu
         handle_timeouts::extend(server, ctx.session()?.session_id, id, None).await;
     }
     server.share(name).await
+}
+
+/// Waits while the share's failover storage changes its owner: a client that is refused may give up,
+/// or come back only after seconds.
+async fn wait_for_owner(server: &Server, name: &str) {
+    let is_changing = |state: &State| {
+        state.devices().next().is_some()
+            && (state.share_by_name(name)).is_some_and(|it| state.is_changing_owner(it.id))
+    };
+    let deadline = Instant::now() + OWNER_WAIT;
+    while server.store.with_state(is_changing) && Instant::now() < deadline {
+        sleep(OWNER_PAUSE).await;
+    }
 }
 
 /// What the share demands, and how it lists.

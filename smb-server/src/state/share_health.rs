@@ -77,6 +77,12 @@ impl ShareHealth {
             .extend(clients);
     }
 
+    /// Those clients, once: they are being sent to another node.
+    pub fn take_dropped(&self, share: ShareId) -> BTreeSet<IpAddr> {
+        let mut all = self.shares.lock();
+        (all.get_mut(&share)).map_or_default(|it| std::mem::take(&mut it.dropped_clients))
+    }
+
     /// Those clients, up to a number for each share.
     #[must_use]
     pub fn dropped_clients(&self, most: usize) -> Vec<(ShareId, Vec<IpAddr>)> {

@@ -154,7 +154,7 @@ impl World {
         let until = self.now + 1 + self.random.below(FAULT_MAX);
         let machine = &mut self.machines[index];
         let is_drbd = self.fence == Fence::Drbd;
-        match self.random.below(11) {
+        match self.random.below(12) {
             0 => self.power_off(index, until),
             1 => machine.agent = None,
             2 | 3 => machine.frozen_until = until,
@@ -171,6 +171,7 @@ impl World {
                 self.link_down_until = self.now + self.random.below(FAULT_MAX / 4);
             }
             9 if is_drbd => self.drbd.leave_in_order(index),
+            10 if self.random.one_in(3) => _ = self.apply(Command::Pause),
             _ => _ = self.apply(Command::Move(node(index))),
         }
     }
@@ -189,6 +190,12 @@ impl World {
             grant,
             ..
         } = *self.record();
+        if self.record().is_paused && self.random.one_in(3) {
+            let takes_keys = self.random.one_in(2) && self.apply(Command::TakeKeys(grant, 3));
+            if !takes_keys {
+                self.apply(Command::Resume(grant));
+            }
+        }
         if owner.is_none() && unfenced == Some(node(index)) && self.random.one_in(4) {
             self.power_off(index, self.now + 50);
             self.send(Message::Command(Command::PoweredOff(grant), None, 0));

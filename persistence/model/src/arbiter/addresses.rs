@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use crate::effects::Effects;
 use crate::event::Event;
 use crate::id::{LogTime, NodeId};
-use crate::record::{AddressHolder, Node, NodeState, PublicAddress};
+use crate::record::{AddressHolder, Node, NodeState, PublicAddress, ShareTrouble};
 use crate::state::{RecordKey, State};
 
 /// So long a new address waits for what all living nodes say about it.
@@ -21,8 +21,9 @@ const CLIENTS_MAX: usize = 10_000;
 /// What the records said before a command.
 pub(crate) type Before = BTreeMap<IpAddr, PublicAddress>;
 
-/// How well a node serves; less is better: it is drained, and so many shares are not served there.
-type Rank = (bool, usize);
+/// How well a node serves; less is better: it only stands by for failover storage, it is drained,
+/// and so many shares are not served there.
+type Rank = (bool, bool, usize);
 
 /// Gives free addresses to nodes, and asks holders to release those that should be elsewhere.
 pub(crate) fn assign(state: &mut State, fx: &mut Effects) {
@@ -71,19 +72,26 @@ fn forget_ended(state: &mut State) {
 fn ranks(state: &State) -> BTreeMap<NodeId, Rank> {
     let rank = |node: &Node| {
         let unserved = state.shares().filter(|share| !node.serves(share.id));
-        (node.state != NodeState::Up, unserved.count())
+        let unserved = unserved.count();
+        let stands_by = unserved == state.shares.len()
+            && (node.troubles.values()).any(|it| *it == ShareTrouble::NotOwner);
+        (stands_by, node.state != NodeState::Up, unserved)
     };
     let live = state.nodes().filter(|node| node.is_live());
     live.map(|node| (node.id, rank(node))).collect()
 }
 
-/// The nodes of the best rank among those that can have an address.
-fn best(record: &PublicAddress, ranks: &BTreeMap<NodeId, Rank>) -> BTreeSet<NodeId> {
+/// The nodes of the best rank among those that can have an address, or the owner that it follows.
+fn best(state: &State, record: &PublicAddress, ranks: &BTreeMap<NodeId, Rank>) -> BTreeSet<NodeId> {
     let able = record.findings.iter().filter_map(|(node, finding)| {
         let rank = ranks.get(node).filter(|_| finding.hindrance.is_none())?;
         Some((*rank, *node))
     });
     let able: Vec<_> = able.collect();
+    let owner = (state.device_of_address(record.address)).and_then(crate::Device::owner);
+    if let Some(owner) = owner.filter(|owner| able.iter().any(|(_, node)| node == owner)) {
+        return [owner].into();
+    }
     let first = able.iter().map(|(rank, _)| *rank).min();
     let of_first = able.iter().filter(|(rank, _)| Some(*rank) == first);
     of_first.map(|(_, node)| *node).collect()
@@ -95,7 +103,7 @@ fn plan(state: &State, ranks: &BTreeMap<NodeId, Rank>, now: LogTime) -> BTreeMap
     let mut load: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut homeless = Vec::new();
     for record in state.public_addresses.values().filter(|r| !r.is_removed) {
-        let best = best(record, ranks);
+        let best = best(state, record, ranks);
         let present = record.next.or(record.holder.map(|holder| holder.node));
         let stays = [record.pinned, present]
             .into_iter()
@@ -163,7 +171,7 @@ fn even_out(state: &mut State, ranks: &BTreeMap<NodeId, Rank>) {
     let load_of = |node: &NodeId| load.get(node).copied().unwrap_or_default();
     let mut moved: Option<(usize, IpAddr, NodeId)> = None;
     for (record, holder) in held() {
-        let best = best(record, ranks);
+        let best = best(state, record, ranks);
         if record.pinned.is_some_and(|pinned| best.contains(&pinned)) {
             continue;
         }

@@ -93,6 +93,7 @@ pub(crate) fn apply(
         }
         AddressCommand::Remove { address } => {
             edit(state, *address, |record| record.is_removed = true)?;
+            super::storage::device::forget_address(state, fx, address.to_canonical());
         }
         AddressCommand::Report {
             node,

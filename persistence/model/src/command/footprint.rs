@@ -222,6 +222,7 @@ impl Command {
             },
             // A node that takes a share must not wait for one that is silent.
             Self::Volume(_, VolumeCommand::Serve(_)) => plain(Subject::Configuration),
+            Self::Storage(change) if change.closes_opens() => everywhere(Subject::AllOpens),
             // A fence proposes it, and must not wait for the node that it fences.
             Self::Storage(_) => plain(Subject::Configuration),
             // They end sessions, and close what is open.

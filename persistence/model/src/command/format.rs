@@ -49,6 +49,10 @@ impl Command {
                 trouble: Some(ShareTrouble::Standby),
                 ..
             } => level::SHARE_SERVERS,
+            Self::ShareReport {
+                trouble: Some(ShareTrouble::NotOwner),
+                ..
+            } => level::DEVICES,
             Self::ReclaimOpen(request) if request.kind == ReclaimKind::OldFileId => {
                 level::OLD_FILE_IDS
             }
@@ -222,6 +226,7 @@ const fn of_storage(change: &StorageCommand) -> u16 {
             level::OWN_RECORDS
         }
         StorageCommand::Monitors { .. } | StorageCommand::Replace(..) => level::STORAGE_MOVES,
+        StorageCommand::Device(..) => level::DEVICES,
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use super::{incident, late_writer};
+use super::{incident, late_writer, storage::device};
 use crate::{
     arbiter::{
         addresses::assign,
@@ -59,16 +59,7 @@ pub(crate) fn join(
     }
     end_part(state, fx, id, usize::MAX);
     state.forget_delegations_of(id);
-    let cluster = state
-        .cluster
-        .as_mut()
-        .expect("apply has checked that the cluster exists");
-    let incarnation = Incarnation(cluster.next_incarnation);
-    cluster.next_incarnation += 1;
-    // Ids given out since the last synced entry may be forgotten by all nodes at once; the next
-    // incarnation starts above any of them.
-    cluster.next_open = cluster.next_open.max(incarnation.0 << 32 | 1);
-    state.touch(RecordKey::Cluster);
+    let incarnation = next_incarnation(state);
     let is_drained = state.incidents().out_of_service.contains_key(&id);
     let node = Node {
         id,
@@ -93,8 +84,23 @@ pub(crate) fn join(
     if is_drained {
         fx.event(Event::NodeDraining { node: id, on: true });
     }
+    device::follow_nodes(state, fx);
     hand_out_deletes(state, fx, Some(id));
     Ok(Outcome::Joined { incarnation })
+}
+
+fn next_incarnation(state: &mut State) -> Incarnation {
+    let cluster = state
+        .cluster
+        .as_mut()
+        .expect("apply has checked that the cluster exists");
+    let incarnation = Incarnation(cluster.next_incarnation);
+    cluster.next_incarnation += 1;
+    // Ids given out since the last synced entry may be forgotten by all nodes at once; the next
+    // incarnation starts above any of them.
+    cluster.next_open = cluster.next_open.max(incarnation.0 << 32 | 1);
+    state.touch(RecordKey::Cluster);
+    incarnation
 }
 
 /// The name that a node goes by: the one that it wants, if no other node has it. A fence program
@@ -213,6 +219,7 @@ pub(crate) fn drain(state: &mut State, fx: &mut Effects, id: NodeId, on: bool) -
     }
     state.touch(RecordKey::Node(id));
     fx.event(Event::NodeDraining { node: id, on });
+    device::follow_nodes(state, fx);
     assign(state, fx);
     Ok(Outcome::Done)
 }
@@ -257,7 +264,7 @@ pub(crate) fn listen(
     Ok(Outcome::Done)
 }
 
-pub(crate) fn remove(state: &mut State, id: NodeId) -> CommandResult {
+pub(crate) fn remove(state: &mut State, fx: &mut Effects, id: NodeId) -> CommandResult {
     match state.node(id) {
         None => return reject(Rejection::NoSuchNode),
         Some(n) if n.is_live() || state.is_ending(id) => return reject(Rejection::NodeIsLive),
@@ -266,6 +273,7 @@ pub(crate) fn remove(state: &mut State, id: NodeId) -> CommandResult {
     state.nodes.remove(&id);
     incident::edit(state, |_| {});
     super::storage::edit(state, |_| {});
+    device::follow_nodes(state, fx);
     state.touch(RecordKey::Node(id));
     if state.node_mounts.remove(&id).is_some() {
         state.touch(RecordKey::NodeMounts(id));
@@ -285,6 +293,7 @@ fn declare(state: &mut State, fx: &mut Effects, id: NodeId) {
     if state.unfenced_incarnation(id).is_none() {
         late_writer::forget(state, fx, id);
     }
+    device::follow_nodes(state, fx);
     // While its sessions are known.
     assign(state, fx);
     hand_out_deletes(state, fx, None);

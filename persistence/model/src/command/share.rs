@@ -48,6 +48,7 @@ pub(crate) fn add(
     );
     state.touch(RecordKey::Share(id));
     fx.event(Event::ShareChanged { share: id });
+    super::storage::device::follow_nodes(state, fx);
     Ok(Outcome::ShareAdded { share: id })
 }
 
@@ -165,6 +166,7 @@ pub(crate) fn change(
     super::volume::follow_change(state, id, instead_of, settings);
     if instead_of.path != settings.path {
         super::volume::former::remember(state, instead_of);
+        super::storage::device::follow_nodes(state, fx);
     }
     state.touch(RecordKey::Share(id));
     fx.event(Event::ShareChanged { share: id });
@@ -194,6 +196,12 @@ pub(crate) fn report(
     if state.share(share).is_none() {
         return reject(Rejection::NoSuchShare);
     }
+    // The report may be from before a change of the owner.
+    let is_of_other = state
+        .device_of(share)
+        .is_some_and(|it| it.owner() != Some(id))
+        && !state.node(id).is_some_and(crate::Node::is_voter_only);
+    let trouble = is_of_other.then_some(ShareTrouble::NotOwner).or(trouble);
     if trouble.is_none_or(ShareTrouble::is_served) {
         super::storage::before_serving(state, fx, Some(share));
     }

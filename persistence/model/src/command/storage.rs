@@ -1,8 +1,9 @@
 //! Changes the managed storage, the list of evicted mounts, and the times of share outages.
 
+pub(crate) mod device;
 pub(crate) mod journal;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,7 @@ use super::{incident, share_option};
 use crate::{
     ClusterOption, Eviction, LogTime, ManagedStorage, Open, Outcome, Rejection, ShareId, State,
     StorageHistory,
+    arbiter::close,
     effects::{CommandResult, Effects, reject},
     state::RecordKey,
     upgrade::level,
@@ -45,6 +47,39 @@ pub enum StorageCommand {
     },
     /// Gives a storage whose shares are not served another file system, at the same mount point.
     Replace(String, ManagedStorage),
+    /// Changes the failover storage of this name.
+    Device(String, device::DeviceCommand),
+}
+
+impl StorageCommand {
+    pub(crate) const fn closes_opens(&self) -> bool {
+        matches!(self, Self::Device(_, command) if command.closes_opens())
+    }
+}
+
+impl device::DeviceCommand {
+    /// The command for the storage of this name.
+    #[must_use]
+    pub fn of(self, name: &str) -> crate::Command {
+        StorageCommand::Device(name.to_owned(), self).into()
+    }
+}
+
+/// No client may continue with a file that lacks its acknowledged writes.
+fn change_device(
+    state: &mut State,
+    fx: &mut Effects,
+    name: &str,
+    command: &device::DeviceCommand,
+) -> CommandResult {
+    let outcome = device::apply(state, fx, name, command)?;
+    let damaged = state.device(name).filter(|_| command.closes_opens());
+    for share in Vec::from_iter(damaged.into_iter().flat_map(|it| state.shares_on(it))) {
+        for open in state.opens_of_share(share) {
+            close::take(state, fx, open);
+        }
+    }
+    Ok(outcome)
 }
 
 impl From<StorageCommand> for crate::Command {
@@ -77,6 +112,7 @@ pub(crate) fn apply(
             of_cluster(&mut all, fsid).for_each(|it| it.monitors.clone_from(monitors));
             return Ok(store(state, fx, all));
         }
+        StorageCommand::Device(name, command) => return change_device(state, fx, name, command),
         StorageCommand::Remove(name) => return remove(state, fx, name),
         StorageCommand::Evicted(mounts) => edit(state, |history| {
             let all = &mut history.evictions;
@@ -209,24 +245,34 @@ impl State {
                 format!("storage {name} exists with another file system, path, mount point or client: use --replace, or choose another name")
             });
         }
-        let overlaps = |other: &ManagedStorage| {
-            other.contains(&new.mount_point) || new.contains(&other.mount_point)
-        };
-        if let Some((other, _)) = all.iter().find(|(_, other)| overlaps(other)) {
-            return Some(format!(
-                "{} overlaps the mount point of storage {other}: choose another one",
-                new.mount_point
-            ));
+        if let Some(conflict) = self.place_conflict(name, &new.mount_point) {
+            return Some(conflict);
         }
         let sessions = self.node_fences.values().flat_map(|it| &it.storage.ceph);
         let mut clusters = all
             .values()
             .map(|it| &it.fsid)
             .chain(sessions.map(|it| &it.fsid));
-        if let Some(other) = clusters.find(|fsid| !fsid.eq_ignore_ascii_case(&new.fsid)) {
-            return Some(format!(
-                "the nodes already use Ceph cluster {other}, and the fence reaches only one"
-            ));
+        let other = clusters.find(|fsid| !fsid.eq_ignore_ascii_case(&new.fsid))?;
+        Some(format!(
+            "the nodes already use Ceph cluster {other}, and the fence reaches only one"
+        ))
+    }
+
+    /// Why a new storage of any kind cannot have this name and mount point.
+    fn place_conflict(&self, name: &str, point: &str) -> Option<String> {
+        let of_ceph = (self.storages().iter()).map(|(name, it)| (name, &it.mount_point));
+        let of_devices = self.devices().map(|it| (&it.name, &it.config.mount_point));
+        let all = Vec::from_iter(of_ceph.chain(of_devices));
+        for (other, its_point) in &all {
+            if *other == name {
+                return Some(format!("storage {other} exists: choose another name"));
+            }
+            if Path::new(point).starts_with(its_point) || Path::new(its_point).starts_with(point) {
+                return Some(format!(
+                    "{point} overlaps the mount point of storage {other}: choose another one"
+                ));
+            }
         }
         (all.len() >= STORAGES_MAX)
             .then(|| format!("a cluster has at most {STORAGES_MAX} storages"))

@@ -11,6 +11,7 @@ pub mod cluster_options;
 pub mod dates;
 pub mod delegation;
 pub mod delete;
+pub(crate) mod device;
 pub mod domain;
 pub mod fence;
 pub mod file;

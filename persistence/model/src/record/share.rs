@@ -41,11 +41,13 @@ pub enum ShareTrouble {
     /// Only one node can serve the share, because the mounts are not known to be coherent: see
     /// [`crate::State::volume_refusal`]. From level 9.
     Standby,
+    /// The share is on failover storage, which the node does not own. From level 9.
+    NotOwner,
 }
 
 impl ShareTrouble {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::NoDirectory,
         Self::NoMarker,
         Self::OtherVolume,
@@ -54,6 +56,7 @@ impl ShareTrouble {
         Self::ReadOnly,
         Self::Full,
         Self::Standby,
+        Self::NotOwner,
     ];
 
     /// Tells whether the node serves the share in spite of it.
@@ -74,6 +77,7 @@ impl ShareTrouble {
             Self::ReadOnly => "read_only",
             Self::Full => "full",
             Self::Standby => "standby",
+            Self::NotOwner => "not_owner",
         }
     }
 }
@@ -90,6 +94,7 @@ impl fmt::Display for ShareTrouble {
             Self::Hung => "the file system does not answer",
             Self::ReadOnly => "nothing can be written: the file system is read-only, or the node's user may not write the directory",
             Self::Full => "the file system is full",
+            Self::NotOwner => "only the owner of its storage serves the share",
             Self::Standby => "only one node serves the share, because the mounts are not known to be coherent",
         })
     }

@@ -29,6 +29,7 @@ impl State {
             journals_begun: self.journals_begun.clone(),
             journals: self.journals.clone(),
             acl_stores: self.acl_stores.clone(),
+            devices: self.devices.clone(),
             level: self.level,
             ..Self::default()
         };

@@ -76,6 +76,7 @@ enum Record {
     ShareServers(crate::ShareServers),
     Freshness(crate::record::freshness::Freshness),
     FenceLock(crate::record::FenceLock),
+    Device(Box<crate::Device>),
 }
 
 /// A state in the making.
@@ -157,6 +158,7 @@ impl Record {
             Kind::UnfencedNode => Self::UnfencedNode(envelope::decode(kind, value)?),
             Kind::Freshness => Self::Freshness(envelope::decode(kind, value)?),
             Kind::FenceLock => Self::FenceLock(envelope::decode(kind, value)?),
+            Kind::Device => Self::Device(envelope::decode(kind, value)?),
             Kind::JournalsBegun => Self::JournalsBegun(envelope::decode(kind, value)?),
             Kind::Command | Kind::Applied => return Err(DecodeError::Key),
         })
@@ -208,6 +210,7 @@ impl Record {
             Self::UnfencedNode(r) => RecordKey::UnfencedNode(r.node),
             Self::Freshness(r) => RecordKey::Freshness(r.open),
             Self::FenceLock(r) => RecordKey::FenceLock(r.open),
+            Self::Device(r) => RecordKey::Device(r.name.clone()),
             Self::JournalsBegun(_) => RecordKey::JournalsBegun,
             Self::Journal(r) => RecordKey::Journal(r.file),
         }
@@ -287,6 +290,7 @@ impl Loader {
             Record::UnfencedNode(r) => state.unfenced.insert(r.node, r).is_none(),
             Record::Freshness(r) => state.freshness.insert(r.open, r).is_none(),
             Record::FenceLock(r) => state.fence_locks.insert(r.open, r).is_none(),
+            Record::Device(r) => state.devices.insert(r.name.clone(), *r).is_none(),
             Record::JournalsBegun(r) => load_once(&mut state.journals_begun, r),
             Record::Journal(r) => state.journals.insert(r.file, r).is_none(),
             Record::Lease(r) => self.insert_lease(r),

@@ -111,6 +111,7 @@ pub struct State {
     pub(crate) unfenced: BTreeMap<NodeId, crate::record::UnfencedNode>,
     pub(crate) watchdogs: BTreeMap<NodeId, crate::record::NodeWatchdog>,
     pub(crate) share_servers: BTreeMap<ShareId, crate::ShareServers>,
+    pub(crate) devices: BTreeMap<String, crate::Device>,
     /// The files that were last stored with their leases apart: see `split_files.rs`.
     stored_split: BTreeSet<FileKey>,
     /// Locks that do not fit into the records of their opens: see `locks.rs`.
@@ -191,6 +192,7 @@ impl PartialEq for State {
             && self.unfenced == o.unfenced
             && self.watchdogs == o.watchdogs
             && self.share_servers == o.share_servers
+            && self.devices == o.devices
             && self.journals == o.journals
             && self.lock_pages == o.lock_pages
     }
@@ -298,7 +300,7 @@ impl State {
             .collect()
     }
 
-    /// The keys of the kinds from `KeptOffers` to `FenceLock`, ascending.
+    /// The keys of the kinds from `KeptOffers` to `Device`, ascending.
     pub(crate) fn record_keys_of_run_time_state(&self) -> impl Iterator<Item = RecordKey> {
         let single = [
             RecordKey::KeptOffers,
@@ -318,6 +320,7 @@ impl State {
             .chain(keys(&self.share_servers, RecordKey::ShareServers))
             .chain(keys(&self.freshness, RecordKey::Freshness))
             .chain(keys(&self.fence_locks, RecordKey::FenceLock))
+            .chain(self.devices.keys().cloned().map(RecordKey::Device))
     }
 
     /// Rebuilds the state from the records that `take_changes` or `all_records` gave, each once, in
@@ -402,6 +405,7 @@ impl State {
             K::UnfencedNode(k) => encode(Kind::UnfencedNode, self.unfenced.get(k)),
             K::Freshness(k) => encode(Kind::Freshness, self.freshness.get(k)),
             K::FenceLock(k) => encode(Kind::FenceLock, self.fence_locks.get(k)),
+            K::Device(k) => encode(Kind::Device, self.devices.get(k)),
             K::Journal(k) => encode(Kind::Journal, self.journals.get(k)),
         }
     }

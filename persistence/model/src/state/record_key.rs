@@ -57,6 +57,7 @@ pub(crate) enum RecordKey {
     ShareServers(ShareId),
     Freshness(OpenId),
     FenceLock(OpenId),
+    Device(String),
 }
 
 fn file_key(kind: Kind, key: &FileKey) -> Vec<u8> {
@@ -118,6 +119,7 @@ impl RecordKey {
             Self::UnfencedNode(k) => with(Kind::UnfencedNode, &k.0.to_be_bytes()),
             Self::Freshness(k) => with(Kind::Freshness, &k.0.to_be_bytes()),
             Self::FenceLock(k) => with(Kind::FenceLock, &k.0.to_be_bytes()),
+            Self::Device(k) => with(Kind::Device, k.as_bytes()),
             Self::KeptOffers => vec![Kind::KeptOffers as u8],
             Self::Keytabs => vec![Kind::Keytabs as u8],
             Self::RemovedShares => vec![Kind::RemovedShares as u8],

@@ -62,7 +62,9 @@ fn encode_after(consent: impl Serialize, command: &Command) -> Option<Vec<u8>> {
         Command::Keytab(node, has_one) => encode(level::CONFIGURE, (start, KEYTAB, node, has_one)),
         Command::Incident(change) => encode(level::INCIDENTS, (start, INCIDENT, change)),
         Command::Storage(change) => match **change {
-            StorageCommand::Monitors { .. } | StorageCommand::Replace(..) => return None,
+            StorageCommand::Monitors { .. }
+            | StorageCommand::Replace(..)
+            | StorageCommand::Device(..) => return None,
             _ => encode(level::STORAGE, (start, STORAGE, change)),
         },
         Command::Journal(change) => encode(level::JOURNALS, (start, JOURNAL, change)),

@@ -141,3 +141,5 @@ pub(crate) const FOLDER_DELEGATIONS: u16 = 9;
 pub(crate) const CLAIMED_STREAMS: u16 = 9;
 /// A lock with a lock sequence can be local.
 pub(crate) const LOCAL_LOCK_SEQUENCES: u16 = 9;
+/// A storage can be a device with one owner.
+pub(crate) const DEVICES: u16 = 9;

@@ -150,7 +150,7 @@ pub use marker::{
 };
 pub use marker_owner::VolumeOwner;
 pub use mount_identity::MountIdentity;
-pub use mounts::MountPoints;
+pub use mounts::{MountPoints, mounted_on};
 pub use name_cache::set_name_cache_bytes;
 pub use name_changes::{NameChange, NamePeers, recent_name_changes};
 pub use namespaces::namespaces_in;

@@ -90,6 +90,16 @@ pub(super) fn below(directory: impl AsFd) -> Vec<Mount> {
     mounts
 }
 
+/// The type and the device numbers of the file system that is mounted on a directory. Asks no file
+/// system.
+///
+/// # Errors
+/// The table cannot be read.
+pub fn mounted_on(point: &Path) -> std::io::Result<Option<(String, (u32, u32))>> {
+    let top = try_read()?.into_iter().rfind(|mount| mount.point == point);
+    Ok(top.map(|mount| (mount.kind.clone(), mount.numbers().unwrap_or_default())))
+}
+
 /// Notices changes of the table, which the kernel signals as priority data.
 #[derive(Default)]
 pub(super) struct TableWatch(Option<std::fs::File>);

@@ -70,7 +70,7 @@ codes! {
     FenceFailed "fence_failed" Critical "An unresponsive node cannot be fenced, so its handles, or the files that it could write, stay blocked.";
     NodeUnreachable "node_unreachable" Critical "A node is listed as up, but does not answer this node.";
     NodeNotServing "node_not_serving" Critical "A node runs, but serves no client.";
-    StorageNotMounted "storage_not_mounted" Critical "A node cannot mount a CephFS.";
+    StorageNotMounted "storage_not_mounted" Critical "A node cannot mount a CephFS, or no node owns a failover storage.";
     ShareUnavailable "share_unavailable" Critical "A node cannot serve a share.";
     ShareIncoherent "share_incoherent" Critical "The nodes' mounts of a share are not coherent, or have no locks between them. One node serves the share.";
     FloatingIpUnassigned "floating_ip_unassigned" Critical "No node has a floating IP.";
@@ -83,6 +83,7 @@ codes! {
     NodeQuarantined "node_quarantined" Warning "A node takes no clients for a while, because it keeps failing.";
     FenceNotWorking "fence_not_working" Warning "A node's periodic test of the fence fails.";
     StorageOutdated "storage_outdated" Warning "A CephFS mount has an old key or old options.";
+    StorageDegraded "storage_degraded" Warning "A node could not take a failover storage over, as during a resynchronization of DRBD, or the storage is changing its owner.";
     FenceMissing "fence_missing" Warning "No fence protects a continuously available share on shared storage.";
     NodeStatusUnknown "node_status_unknown" Warning "A node is reachable, but does not report its status, so its findings are missing.";
     NodeDrained "node_drained" Warning "A node is drained.";

@@ -42,7 +42,7 @@ use crate::{
         SnapshotSchedule, SnapshotView,
     },
     status::Status,
-    storage::{StorageAdd, StorageMonitors, StorageView},
+    storage::{DeviceAdd, StorageAdd, StorageMonitors, StorageMove, StorageView},
     support::{NodeFiles, TraceLine, TraceRequest},
     tokens::{AdminTokenView, CallerView, CreateAdminToken, CreatedAdminToken, PasswordLogon},
     top::{OfTop, TopView},
@@ -190,7 +190,9 @@ routes! {
     PostNodesAddresses: Decision post "/api/v1/nodes/addresses" "Changes where clients reach a node" [body AddressesChange] => (Json Addresses);
     PostStorage: Decision post "/api/v1/storage" "Adds a CephFS that the nodes mount, or replaces its keys" [body StorageAdd] => (Json Done);
     PostStorageMonitors: Decision post "/api/v1/storage/monitors" "Gives Ceph's monitors new addresses" [body StorageMonitors] => (Json Done);
-    PostStorageRemove: Decision post "/api/v1/storage/remove" "Unmounts a storage that has no share" [body Named] => (Json Done);
+    PostStorageRemove: Decision post "/api/v1/storage/remove" "Unmounts a storage that has no share" [body Named] => (Json Added);
+    PostStorageDevice: Decision post "/api/v1/storage/device" "Adds, changes or checks a failover storage" [body DeviceAdd] => (Json Done);
+    PostStorageMove: Decision post "/api/v1/storage/move" "Hands a failover storage to another node" [body StorageMove] => (Json Done);
     PostQuic: Decision post "/api/v1/quic" "Turns SMB over QUIC on, or renews its certificate" [body QuicSet] => (Json QuicView);
     PostQuicOff: Decision post "/api/v1/quic/off" "Turns SMB over QUIC off, and deletes its key" => (Json Done);
     PostAuthorityRenew: Decision post "/api/v1/authority/renew" "Renews the authority" => (Json RenewalView);

@@ -1,9 +1,13 @@
-//! Managed storage: the CephFS file systems that the nodes mount themselves.
+//! Managed storage: the file systems that the nodes mount themselves.
+
+mod device;
 
 use std::{collections::BTreeMap, path::Path};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+pub use self::device::{DeviceAdd, DeviceFormat, DeviceView, StorageMove};
 
 /// What the fence's key may do at the monitors: read, and blocklist one mount at a time. A nonce of
 /// 0 would stand for a whole machine, and a short one for a network.
@@ -36,7 +40,7 @@ impl MountClient {
 /// What is mounted where.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StorageMount {
-    /// The name of the file system.
+    /// The name of the file system; empty for a failover storage.
     pub cephfs: String,
     /// The directory in the file system.
     pub path: String,
@@ -58,6 +62,11 @@ pub fn is_plain_name(name: &str) -> bool {
         && name
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+fn is_plain_path(path: &str) -> bool {
+    let rest = path.strip_prefix('/').filter(|_| path.len() <= 1024);
+    rest.is_some_and(|rest| rest.split('/').all(is_plain_name))
 }
 
 /// Tells whether a text is safe as the value of `mon_host` in Ceph's configuration.
@@ -104,6 +113,9 @@ pub enum InvalidMount {
     /// This path is invalid.
     #[error("{0:?} is not a valid directory: use an absolute path of letters, digits, and - _ .")]
     Directory(String),
+    /// This mount option is invalid, or unsafe.
+    #[error("the mount option {0:?} is not allowed: see docs/operations/failover-storage.md")]
+    Option(String),
 }
 
 impl StorageMount {
@@ -118,17 +130,11 @@ impl StorageMount {
         if let Some(wrong) = names.into_iter().find(|it| !is_plain_name(it)) {
             return Err(InvalidMount::Name(wrong.to_owned()));
         }
-        let is_plain = |path: &str| {
-            path.len() <= 1024
-                && path
-                    .strip_prefix('/')
-                    .is_some_and(|rest| rest.split('/').all(is_plain_name))
-        };
         let mut paths = [&self.mount_point]
             .into_iter()
             .chain((self.path != "/").then_some(&self.path));
         paths
-            .find(|path| !is_plain(path))
+            .find(|path| !is_plain_path(path))
             .map_or(Ok(()), |wrong| Err(InvalidMount::Directory(wrong.clone())))
     }
 
@@ -214,6 +220,9 @@ pub struct StorageView {
     /// The Ceph user of the fence.
     #[serde(default)]
     pub fence_user: String,
+    /// Only for a failover storage, which has no fsid and no users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<DeviceView>,
     /// Its state at each file server, by the node's name.
     pub nodes: BTreeMap<String, MountState>,
 }
@@ -234,6 +243,10 @@ pub enum MountState {
     Unknown(String),
     /// The mount has an old key or old options, and the node will replace it.
     Outdated(String),
+    /// Failover storage: the node could take it over.
+    Standby,
+    /// Failover storage: the node could not take it over.
+    NotReady(String),
 }
 
 impl std::fmt::Display for MountState {
@@ -241,6 +254,8 @@ impl std::fmt::Display for MountState {
         match self {
             Self::Mounted => write!(f, "mounted"),
             Self::External => write!(f, "mounted outside Holdfast"),
+            Self::Standby => write!(f, "standby"),
+            Self::NotReady(reason) => write!(f, "not ready: {reason}"),
             Self::Mounting => write!(f, "mounting"),
             Self::Failed(reason) => write!(f, "failed: {reason}"),
             Self::Unknown(reason) => write!(f, "unknown: {reason}"),
@@ -258,6 +273,9 @@ pub struct StorageFacts {
     /// Why a mount must be replaced, and what that waits for, by mount point.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outdated_mounts: BTreeMap<String, String>,
+    /// The state of each failover storage there, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub devices: BTreeMap<String, MountState>,
     /// The file of the oldest request that hangs, by share.
     pub stalled_files: BTreeMap<String, String>,
     /// Up to 10 files that are near the `max_file_size` of CephFS, or have reached it lately.

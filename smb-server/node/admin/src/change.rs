@@ -248,6 +248,7 @@ pub(super) async fn node_promote(
 /// Evicts the managed mounts of a node that is down, before the cluster forgets them. A node that
 /// runs unmounts them when it is removed.
 async fn evict_before_removal(admin: &Admin, node: NodeId, is_forced: bool) -> Result<(), Problem> {
+    (admin.store).with_state(|it| super::storage::device::check_removal(it, node, is_forced))?;
     let Err(error) = admin.ceph.evict_managed_mounts(node).await else {
         return Ok(());
     };

@@ -16,7 +16,13 @@ pub(super) async fn confirm_dead(
     State(admin): State<Arc<Admin>>,
     Json(node): Json<NodeWord>,
 ) -> Answer<Done> {
+    let record = admin
+        .store
+        .with_state(|it| it.node(NodeId(node.id)).cloned());
     admin.store.confirm_dead(NodeId(node.id)).await?;
+    if let Some(record) = record {
+        holdfast_storage::fence::record_power_off(&admin.store, &record).await?;
+    }
     Ok(Json(Done { done: true }))
 }
 

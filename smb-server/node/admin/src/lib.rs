@@ -244,6 +244,8 @@ fn decisions() -> Routes {
         .on::<routes::PostQuicOff, _>(quic::off)
         .on::<routes::PostStorage, _>(storage::add)
         .on::<routes::PostStorageMonitors, _>(storage::move_monitors)
+        .on::<routes::PostStorageDevice, _>(storage::device::add)
+        .on::<routes::PostStorageMove, _>(storage::device::relocate)
         .on::<routes::PostStorageRemove, _>(storage::remove)
         .on::<routes::PostWitnessMoveShare, _>(witness::share_move)
         .on::<routes::PostAdminTokens, _>(token::create)
@@ -307,7 +309,12 @@ async fn health(
     let troubled: Vec<_> = shares
         .iter()
         .filter_map(|(name, trouble)| Some((name, (*trouble)?)))
+        .filter(|(_, trouble)| *trouble != ShareTrouble::NotOwner)
         .collect();
+    let serves_any = shares.iter().any(|(_, trouble)| is_served(trouble));
+    if troubled.is_empty() && !shares.is_empty() && !serves_any {
+        return (StatusCode::SERVICE_UNAVAILABLE, "standing by\n").into_response();
+    }
     if troubled.is_empty() {
         return (StatusCode::OK, "serving\n").into_response();
     }
@@ -321,7 +328,6 @@ async fn health(
             .iter()
             .for_each(|(name, trouble)| text += &format!("{name}: {trouble}\n"));
     }
-    let serves_any = shares.iter().any(|(_, trouble)| is_served(trouble));
     (
         if serves_any {
             StatusCode::OK

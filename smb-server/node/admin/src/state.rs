@@ -43,6 +43,8 @@ pub struct Admin {
     pub fencer: Arc<Fencer>,
     /// This node's use of Ceph.
     pub ceph: Arc<Ceph>,
+    /// This node's use of failover storage.
+    pub devices: Arc<holdfast_storage::device::Devices>,
     /// Only where they are asked for.
     pub faults: Option<Faults>,
     /// Renders the metrics.
@@ -85,7 +87,7 @@ const _: () = {
         ($($field:ident)*) => { |Admin { $($field),* }: &Admin| { $(let _: &(dyn Send + Sync) = $field;)* } };
     }
     _ = check_fields!(
-        store witness registrations domain hooks smb_listeners current observer config fencer ceph
+        store witness registrations domain hooks smb_listeners current observer config fencer ceph devices
         faults metrics shown audit tasks invalid_tokens health_judged committing logons
     );
 };

@@ -1,9 +1,16 @@
 //! Adds, lists and removes managed storage.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+pub(super) mod device;
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use admin_api::{
     answer::{Done, Named},
+    shares::Added,
     storage::{
         MountClient, MountState, StorageAdd, StorageKey, StorageMonitors, StorageView,
         is_monitor_list, is_plain_name,
@@ -30,9 +37,8 @@ use super::{
 const SEARCH_MAX: Duration = Duration::from_secs(20);
 
 pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Vec<StorageView>> {
-    let records = admin
-        .store
-        .with_state(|it| (!it.storages().is_empty()).then(|| it.configuration()));
+    let has_any = |it: &Records| !it.storages().is_empty() || it.devices().next().is_some();
+    let records = (admin.store).with_state(|it| has_any(it).then(|| it.configuration()));
     let records = records.unwrap_or_default();
     let servers = || records.nodes().filter(|node| !node.is_voter_only());
     let live = servers()
@@ -40,23 +46,21 @@ pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Vec<StorageVie
         .map(|node| node.id)
         .collect();
     let replies = peers::ask_all(&admin.store, live, &MountStates, MountStates::TIMEOUT).await;
-    let state = |name: &String, storage, node: &Node| {
+    let state = |name: &String, point: &str, node: &Node| {
         let Some((_, states)) = replies.answered.iter().find(|(id, _)| *id == node.id) else {
             let silent = replies.missing.iter().find(|it| it.node == node.id.0);
-            return MountState::Unknown(
-                silent
-                    .map_or("the node is down", |it| &it.because)
-                    .to_owned(),
-            );
+            let because = silent.map_or("the node is down", |it| &it.because);
+            return (node.name.clone(), MountState::Unknown(because.to_owned()));
         };
-        match (states.get(name), failure_at(&records, storage, node)) {
+        let state = match (states.get(name), failure_at(&records, point, node)) {
             (Some(MountState::Mounted | MountState::External), Some(trouble)) => {
                 MountState::Failed(trouble.to_string())
             }
             (state, _) => state.cloned().unwrap_or(MountState::Mounting),
-        }
+        };
+        (node.name.clone(), state)
     };
-    let views = records
+    let of_ceph = records
         .storages()
         .iter()
         .map(|(name, storage)| StorageView {
@@ -65,17 +69,23 @@ pub(super) async fn list(State(admin): State<Arc<Admin>>) -> Json<Vec<StorageVie
             fsid: storage.fsid.clone(),
             user: storage.mount_key.user.clone(),
             fence_user: storage.fence_key.user.clone(),
+            device: None,
             nodes: servers()
-                .map(|node| (node.name.clone(), state(name, storage, node)))
+                .map(|node| state(name, &storage.mount_point, node))
                 .collect(),
         });
-    Json(views.collect())
+    let of_devices = records.devices().map(|storage| {
+        let nodes = servers().filter(|node| storage.needs(node.id));
+        let nodes = nodes.map(|node| state(&storage.name, &storage.config.mount_point, node));
+        device::view(&records, storage, nodes.collect())
+    });
+    Json(of_ceph.chain(of_devices).collect())
 }
 
-fn failure_at(records: &Records, storage: &ManagedStorage, node: &Node) -> Option<ShareTrouble> {
+fn failure_at(records: &Records, point: &str, node: &Node) -> Option<ShareTrouble> {
     let shares = records
         .shares()
-        .filter(|it| storage.contains(&it.settings.path));
+        .filter(|it| Path::new(&it.settings.path).starts_with(point));
     let mut troubles = shares.filter_map(|share| node.troubles.get(&share.id).copied());
     troubles.find(|trouble| matches!(trouble, ShareTrouble::Hung | ShareTrouble::Failing))
 }
@@ -169,24 +179,27 @@ pub(super) async fn namespaces(
 pub(super) async fn remove(
     State(admin): State<Arc<Admin>>,
     Json(Named { name }): Json<Named>,
-) -> Answer<Done> {
-    let user = admin.store.with_state(|records| {
-        let storage = records.storages().get(&name)?;
-        Some(
-            records
-                .shares()
-                .find(|it| storage.contains(&it.settings.path))
-                .map(|it| it.name.clone()),
-        )
+) -> Answer<Added> {
+    let found = admin.store.with_state(|records| {
+        let device = records.device(&name).map(|it| &it.config.mount_point);
+        let point = device.or(records.storages().get(&name).map(|it| &it.mount_point))?;
+        let mut shares = records.shares();
+        let user = shares.find(|it| Path::new(&it.settings.path).starts_with(point));
+        Some((user.map(|it| it.name.clone()), device.is_some()))
     });
-    match user {
-        None => Err(no_storage(&name)),
-        Some(Some(share)) => Err(Problem::new(
-            StatusCode::CONFLICT,
-            format!("share {share} is on storage {name}: remove its shares first"),
-        )),
-        Some(None) => carry_out(&admin, StorageCommand::Remove(name).into()).await,
-    }
+    let warnings = match found.ok_or_else(|| no_storage(&name))? {
+        (Some(share), _) => {
+            let message = format!("share {share} is on storage {name}: remove its shares first");
+            return Err(Problem::new(StatusCode::CONFLICT, message));
+        }
+        (None, true) => holdfast_storage::device::operations::remove(&admin.store, &name).await?,
+        (None, false) => {
+            _ = carry_out(&admin, StorageCommand::Remove(name).into()).await?;
+            Vec::new()
+        }
+    };
+    let done = true;
+    Ok(Json(Added { done, warnings }))
 }
 
 /// The texts go into Ceph's configuration files, so each has a fixed set of characters.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use admin_api::{
     health::{Code, Finding},
     status::{self, BriefStatus, NodeView, Status},
+    storage::MountState,
     users::UserView,
 };
 use axum::{
@@ -58,10 +59,20 @@ fn awaited_shares(admin: &Admin) -> Vec<String> {
         let health = health.filter(|it| it.is_checked(share.id))?;
         Some(health.is_served(share.id) || health.trouble(share.id) == Some(ShareTrouble::Standby))
     };
+    let states = admin.devices.states();
     admin.store.with_state(|state| {
+        let is_ready = |share: &Share| match state.device_of(share.id) {
+            Some(storage) if storage.owner() != Some(admin.store.node()) => {
+                let stands_by = states.get(&storage.name) == Some(&MountState::Standby);
+                Some(stands_by || !storage.needs(admin.store.node()))
+            }
+            _ => is_ready(share),
+        };
         let serves_none = state.shares().all(|share| is_ready(share) != Some(true));
         let fails_over = |share: &Share| {
-            (share.settings.ca || state.storage_at(&share.settings.path).is_some())
+            (share.settings.ca
+                || state.storage_at(&share.settings.path).is_some()
+                || state.device_of(share.id).is_some())
                 && state.nodes().any(|node| node.serves(share.id))
         };
         let is_awaited = |share: &&Share| {

@@ -18,3 +18,4 @@ pub mod process;
 pub mod programs;
 pub mod remote_error;
 pub mod text_file;
+pub mod upkeep;

@@ -3,12 +3,10 @@
 
 use std::{error::Error, sync::Arc, time::Duration};
 
-use persistence_model::{Event, State};
+use holdfast_base::upkeep::{self, Upkeep};
+use persistence_model::State;
 use smb_backend::CephPool;
-use tokio::{
-    sync::Notify,
-    time::{sleep, timeout},
-};
+use tokio::{sync::Notify, time::sleep};
 
 use super::{
     Ceph, CephError, access::Access, earlier_boot, managed::replacement, monitors::within, pools,
@@ -23,32 +21,15 @@ const RETRY_PAUSE: Duration = Duration::from_secs(3);
 
 /// Gives the fence its keys at once. The result runs for the life of a file server's process.
 pub fn keep_storage(ceph: Arc<Ceph>) -> impl Future<Output = ()> {
-    let mut mounts = Mounts::new(&ceph);
+    let uses_ceph = Arc::new(Notify::new());
+    let mounts = CephMounts {
+        mounts: Mounts::new(&ceph),
+        ceph: Arc::clone(&ceph),
+        uses_ceph: Arc::clone(&uses_ceph),
+    };
     let before_boot = earlier_boot::mounts(&ceph);
-    let changed = Arc::new(Notify::new());
-    let observed = Arc::clone(&changed);
-    ceph.store.observe(move |event| {
-        if matches!(event, Event::SettingsChanged | Event::ShareChanged { .. }) {
-            observed.notify_one();
-        }
-    });
+    let keep_mounts = upkeep::keep(&ceph.store, Arc::default(), mounts);
     async move {
-        let uses_ceph = Notify::new();
-        let keep_mounts = async {
-            loop {
-                let has_mounts = mounts.reconcile(&ceph).await;
-                if has_mounts || ceph.store.with_state(has_evictions) {
-                    uses_ceph.notify_one();
-                }
-                drop(
-                    timeout(
-                        if has_mounts { PAUSE } else { SLOW_PAUSE },
-                        changed.notified(),
-                    )
-                    .await,
-                );
-            }
-        };
         let ask_ceph = async {
             uses_ceph.notified().await;
             tokio::join!(
@@ -64,6 +45,22 @@ pub fn keep_storage(ceph: Arc<Ceph>) -> impl Future<Output = ()> {
             ask_ceph,
             earlier_boot::evict(&ceph, before_boot)
         );
+    }
+}
+
+struct CephMounts {
+    mounts: Mounts,
+    ceph: Arc<Ceph>,
+    uses_ceph: Arc<Notify>,
+}
+
+impl Upkeep for CephMounts {
+    async fn reconcile(&mut self) -> Duration {
+        let has_mounts = self.mounts.reconcile(&self.ceph).await;
+        if has_mounts || self.ceph.store.with_state(has_evictions) {
+            self.uses_ceph.notify_one();
+        }
+        if has_mounts { PAUSE } else { SLOW_PAUSE }
     }
 }
 

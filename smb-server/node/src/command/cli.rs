@@ -133,7 +133,7 @@ pub enum Command {
     /// Manage local groups
     #[command(subcommand)]
     Group(api_command::group::GroupCommand),
-    /// Manage the CephFS file systems that the nodes mount
+    /// Manage the storage that the nodes mount: CephFS, a LUN or a DRBD resource
     #[command(subcommand)]
     Storage(api_command::storage::StorageCommand),
     /// Manage shares and share permissions
@@ -207,6 +207,9 @@ pub enum Command {
     /// Report the exit of a node's process to the other nodes: started by the node
     #[command(hide = true)]
     WatchExit,
+    /// Ask the node whether DRBD may write without its peer: started by DRBD
+    #[command(hide = true)]
+    DrbdFencePeer,
     /// Run a node's hooks, fences and mounts: started by the node
     #[command(hide = true)]
     RunPrograms,

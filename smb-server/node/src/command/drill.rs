@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     demo::Stop,
-    drill::{Drill, Report, Target, servers},
+    drill::{Drill, Report, Target, servers, standbys},
 };
 
 /// `drill`.
@@ -71,7 +71,15 @@ pub async fn run(args: &DrillArgs) -> Result<(), Failure> {
     let user = args.user.clone().map_or_else(ask_user, Ok)?;
     let password = args.password.of_existing(&user)?;
     let status: Status = answered(admin.call(GetStatus)).await?;
-    let servers = servers(&status, &args.share);
+    let (mut servers, standbys) = (
+        servers(&status, &args.share),
+        standbys(&status, &args.share),
+    );
+    servers.retain(|it| !standbys.contains(&it.id));
+    if args.move_client && !standbys.is_empty() {
+        let message = "only the owner of its storage serves this share: omit --move, and run `holdfast storage move` when the drill asks for a failure";
+        return Err(Failure::new(USAGE, message));
+    }
     let other_than = |node| {
         servers
             .iter()

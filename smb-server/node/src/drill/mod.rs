@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use blocks::{DEPTH, Region};
 use holdfast_base::exit::Failure;
 pub(crate) use report::Report;
-pub(crate) use target::{Target, servers};
+pub(crate) use target::{Target, servers, standbys};
 
 /// Beyond the data, so that the second client can read while the lock is held.
 const LOCK: HeldLock = HeldLock {

@@ -23,14 +23,23 @@ pub(crate) struct Target {
     index: usize,
 }
 
-/// The nodes that take new clients of a share.
+/// The nodes that are standbys of a share's failover storage.
+pub(crate) fn standbys(status: &Status, share: &str) -> Vec<u64> {
+    let troubles = status.troubles.iter().filter(|it| it.can_take_over);
+    let of_share = troubles.filter(|it| it.share.to_lowercase() == share.to_lowercase());
+    of_share.map(|it| it.node).collect()
+}
+
+/// The nodes that take new clients of a share, or would after a failure.
 pub(crate) fn servers<'a>(status: &'a Status, share: &str) -> Vec<&'a NodeView> {
     let share = share.to_lowercase();
     let is_usable = |node: &&NodeView| {
         let mut troubles = status.troubles.iter();
         node.state == NodeState::Up
             && !node.smb.is_empty()
-            && !troubles.any(|it| it.node == node.id && it.share.to_lowercase() == share)
+            && !troubles.any(|it| {
+                it.node == node.id && it.share.to_lowercase() == share && !it.can_take_over
+            })
     };
     status.nodes.iter().filter(is_usable).collect()
 }
@@ -51,12 +60,16 @@ impl Target {
             );
             return Err(Failure::new(UNAVAILABLE, message));
         }
-        let index = nodes.iter().position(|it| it.id == node).ok_or_else(|| {
-            Failure::new(
-                DATA,
-                format!("node {node} does not serve {share}: see `holdfast status`"),
-            )
-        })?;
+        let serves = !standbys(status, share).contains(&node);
+        let index = nodes
+            .iter()
+            .position(|it| it.id == node && serves)
+            .ok_or_else(|| {
+                Failure::new(
+                    DATA,
+                    format!("node {node} does not serve {share}: see `holdfast status`"),
+                )
+            })?;
         let (domain, user) = user.split_once('\\').unwrap_or(("", user));
         let identity = ClientIdentity {
             domain: domain.to_owned(),

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use dcerpc_rs::{Admission, EndpointMap, SecurityProvider};
+use dcerpc_rs::{Admission, EndpointMap};
 use futures::FutureExt as _;
 use holdfast_admin::{
     self as admin, Admin,
@@ -28,8 +28,7 @@ use holdfast_ceph::Ceph;
 use holdfast_cli::command::args::ServeArgs;
 use holdfast_domain::{
     DomainLink,
-    kerberos::{self, Keytab, ServiceKeys},
-    rpc_logons::RpcLogons,
+    kerberos::{self, Keytab},
     secure_channel::SecureChannel,
 };
 use holdfast_monitor::{
@@ -44,25 +43,24 @@ use holdfast_network::{
     smb_listeners::SmbListeners,
 };
 use holdfast_storage::{
+    device::{Devices, keep_devices},
     fence::{self, Fencer},
     share_monitor::ShareMonitor,
 };
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::RwLock;
 use persistence::{Faults, Store};
-use persistence_model::{Event, State};
-use smb_auth::{
-    AcceptorConfig, Account, NtHash, ServerNames, domain::DomainControllers,
-    kerberos::KerberosProvider,
-};
-use smb_server::{failed_logons::FailedLogons, state::ShareIos};
+use persistence_model::Event;
+use smb_server::state::ShareIos;
 use tokio::{io::AsyncReadExt as _, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use witness::{NtlmSecurity, WitnessService};
+use witness::WitnessService;
 
 use crate::service::{
     cluster_view::{Carrier, Records},
-    peer_dispatch, smb_service,
+    peer_dispatch,
+    rpc::Rpc,
+    smb_service,
     startup::{self, Ports, Prepared},
     store_config::{self, store_config_of},
     voter,
@@ -96,6 +94,19 @@ pub async fn serve(args: &ServeArgs) -> Result<(), Failure> {
     run(args, prepared, &starting, &ending).await
 }
 
+/// Only now is the cluster certain: the database has confirmed the identity.
+async fn with_checked_authorities(
+    store: Store,
+    config: &Config,
+    cluster: uuid::Uuid,
+) -> Result<Store, Failure> {
+    if let Err(failure) = identity::check_authorities(&config.data_dir, cluster) {
+        store.shutdown().await;
+        return Err(failure);
+    }
+    Ok(store)
+}
+
 /// Cancels `starting` when its own threads feed the service manager's watchdog.
 async fn run(
     args: &ServeArgs,
@@ -116,22 +127,20 @@ async fn run(
     let mut options = store_config_of(&config, identity, Some(Arc::clone(&shown)))?;
     let faults = admin::faults::offered();
     options.faults = faults.clone().unwrap_or_default();
-    options.refill = args.refill;
-    options.moved = moved::read(&config.data_dir)?;
+    (options.refill, options.moved) = (args.refill, moved::read(&config.data_dir)?);
     let Some(store) = ending.run_until_cancelled(replication.open(options)).await else {
         return Ok(());
     };
-    let store = store?;
-    // Only now is the cluster certain: the database has confirmed the identity.
-    if let Err(failure) = identity::check_authorities(&config.data_dir, cluster) {
-        store.shutdown().await;
-        return Err(failure);
-    }
+    let store = with_checked_authorities(store?, &config, cluster).await?;
     let smb_runtime = SmbRuntime::start()?;
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
     let ceph = Ceph::new(&store, &config.data_dir);
     ceph.unmount_outdated().await;
+    let current = Current::new(RwLock::new(None));
+    let devices = Devices::new(&store, &current, &config.data_dir);
     let services = Services {
+        current,
+        devices: Arc::clone(&devices),
         config: Arc::clone(&config),
         fencer: Fencer::install(&store, config.fence(), Arc::clone(&ceph)),
         ceph: Arc::clone(&ceph),
@@ -162,6 +171,9 @@ async fn run(
         orderly.cancel();
     }
     service_manager::stopping();
+    if !config.voter_only {
+        devices.hand_over().await;
+    }
     stop_services(&stop, &tasks, &store, &ceph).await;
     hand_over(&config.data_dir);
     why
@@ -208,6 +220,8 @@ struct Services {
     store: Store,
     fencer: Arc<Fencer>,
     ceph: Arc<Ceph>,
+    devices: Arc<Devices>,
+    current: Current,
     keytab: Option<Keytab>,
     faults: Option<Faults>,
     metrics: PrometheusHandle,
@@ -234,8 +248,9 @@ impl Services {
         let rpc = self.rpc(&witness, ports.rpc);
         let (domain, remote_shares) = (Arc::clone(&rpc.domain), rpc.shares.clone());
         let logons = admin::Logons::new(store, &rpc.failed_logons);
-        let current = Current::new(RwLock::new(None));
+        let current = Arc::clone(&self.current);
         let observer = Observer::new(Observed {
+            devices: Arc::clone(&self.devices),
             fencer: Arc::clone(&self.fencer),
             ceph: Arc::clone(&self.ceph),
             store: store.clone(),
@@ -245,7 +260,7 @@ impl Services {
             share_ios: Arc::clone(&rpc.share_ios),
             history,
         });
-        self.answer_peers(&registrations, &smb_listeners, &observer);
+        self.answer_peers(&registrations, &smb_listeners, &observer, &remote_shares);
         tasks.spawn(Arc::clone(&observer).run(stop.clone()));
         let parts = smb_service::Parts {
             config: Arc::clone(config),
@@ -253,6 +268,7 @@ impl Services {
             current: Arc::clone(&current),
             smb_listeners: Arc::clone(&smb_listeners),
             rpc,
+            devices: Arc::clone(&self.devices),
             shares: self.share_monitor(&registrations, &hooks),
         };
         tasks.spawn_on(smb_service::run(parts, stop.clone()), smb_runtime.handle());
@@ -268,6 +284,7 @@ impl Services {
             config: Arc::clone(config),
             fencer: self.fencer,
             ceph: self.ceph,
+            devices: self.devices,
             faults: self.faults,
             metrics: self.metrics,
             shown: self.shown,
@@ -287,6 +304,7 @@ impl Services {
         registrations: &Arc<Registrations>,
         listeners: &Arc<SmbListeners>,
         observer: &Arc<Observer>,
+        shares: &RemoteShares,
     ) {
         peer_dispatch::serve(peer_dispatch::Parts {
             store: self.store.clone(),
@@ -294,6 +312,8 @@ impl Services {
             audit: self.audit.clone(),
             fencer: Arc::clone(&self.fencer),
             ceph: Arc::clone(&self.ceph),
+            devices: Arc::clone(&self.devices),
+            shares: shares.clone(),
             channel: SecureChannel::new(self.store.clone()),
             registrations: Arc::downgrade(registrations),
             listeners: Arc::downgrade(listeners),
@@ -311,6 +331,7 @@ impl Services {
             Arc::clone(registrations),
             Arc::clone(hooks),
             Arc::clone(&self.ceph),
+            Arc::clone(&self.devices),
         )
     }
 
@@ -331,6 +352,8 @@ impl Services {
         if !config.voter_only {
             let remount = holdfast_ceph::keep_storage(Arc::clone(&self.ceph));
             tasks.spawn(stop.clone().run_until_cancelled_owned(remount));
+            let devices = keep_devices(&self.devices, Arc::clone(&self.fencer));
+            tasks.spawn(stop.clone().run_until_cancelled_owned(devices));
         }
         let found = moved::forget_when_serving(store.clone(), config.data_dir.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(found));
@@ -451,75 +474,6 @@ fn not_blocked(store: &Store) -> Admission {
     let store = store.clone();
     Admission::new(changes, move |peer| {
         store.with_state(|state| state.client_block(peer).is_some())
-    })
-}
-
-/// What the RPC services of the witness's port and of the pipes share, and what outlives an
-/// incarnation.
-pub struct Rpc {
-    /// What the endpoint mapper tells.
-    pub endpoints: Arc<EndpointMap>,
-    /// Who has failed to log on lately, to them or over SMB.
-    pub failed_logons: Arc<FailedLogons>,
-    /// Where changes over RPC are noted.
-    pub audit: AuditLog,
-    /// The calls into the file systems of shares.
-    pub share_ios: Arc<ShareIos>,
-    /// Adds shares that are asked for over RPC.
-    pub shares: RemoteShares,
-    /// What the domain's controllers are asked through.
-    pub domain: Arc<DomainLink>,
-    keys: Option<ServiceKeys>,
-}
-
-impl Rpc {
-    /// Who checks the security of binds: the users of the records, and Kerberos before them.
-    #[must_use]
-    pub fn security(&self, config: &Config, store: &Store) -> Arc<dyn SecurityProvider> {
-        kerberos::before(self.keys.as_ref(), self.ntlm(config, store))
-    }
-
-    /// Who checks the tickets of SMB clients; None in a build without Kerberos.
-    #[must_use]
-    pub fn smb_kerberos(&self) -> Option<Arc<dyn KerberosProvider>> {
-        kerberos::for_smb(self.keys.as_ref())
-    }
-
-    fn ntlm(&self, config: &Config, store: &Store) -> Arc<NtlmSecurity> {
-        let net_name = store
-            .with_state(|state| state.cluster().map(|c| c.net_name.clone()))
-            .unwrap_or_else(|| config.name.clone());
-        let names = ServerNames {
-            nb_computer: net_name.to_uppercase(),
-            nb_domain: config.smb.workgroup.to_uppercase(),
-            dns_computer: net_name.to_lowercase(),
-            dns_domain: config.smb.workgroup.to_lowercase(),
-        };
-        let acceptor = Arc::new(AcceptorConfig {
-            names,
-            in_domain: false,
-            anonymous_allowed: false,
-            guest_allowed: false,
-        });
-        let watch = Arc::new(RpcLogons::new(
-            store.clone(),
-            Arc::clone(&self.failed_logons),
-        ));
-        let store = store.clone();
-        let accounts = Arc::new(move |user: &str, _domain: &str| {
-            store.with_state(|state| account(state, user))
-        });
-        let security = NtlmSecurity::new(acceptor, accounts)
-            .watched(watch)
-            .in_domain(Arc::clone(&self.domain) as Arc<dyn DomainControllers>);
-        Arc::new(security)
-    }
-}
-
-fn account(state: &State, user: &str) -> Option<Account> {
-    state.user_by_name(user).map(|user| Account {
-        nt_hash: NtHash::from_bytes(user.nt_hash),
-        disabled: user.disabled || user.is_locked_out(),
     })
 }
 

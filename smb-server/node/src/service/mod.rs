@@ -5,6 +5,7 @@ pub mod daemon;
 mod keytab_report;
 
 mod peer_dispatch;
+mod rpc;
 pub mod smb_service;
 pub(crate) mod startup;
 pub mod store_adapter;

@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, Weak};
 
-use holdfast_admin::in_use::protocols::{self, SessionProtocols};
+use holdfast_admin::{
+    in_use::protocols::{self, SessionProtocols},
+    shares::{PrepareDirectory, RemoteShares},
+};
 use holdfast_base::{
     config::Config,
     peers::{PAGE_BYTES, Router},
@@ -35,6 +38,10 @@ use holdfast_storage::{
         mount_check::{self, MountCheck},
     },
     coherence::{self, CoherenceStep},
+    device::{
+        Devices,
+        check::{CheckDevice, InspectDevice},
+    },
     directories::{self, InspectDirectory},
     fence::{Fencer, check::CheckEviction},
     name_peers::{self, NameChanges},
@@ -49,6 +56,8 @@ pub(super) struct Parts {
     pub(super) audit: AuditLog,
     pub(super) fencer: Arc<Fencer>,
     pub(super) ceph: Arc<Ceph>,
+    pub(super) devices: Arc<Devices>,
+    pub(super) shares: RemoteShares,
     pub(super) channel: Arc<SecureChannel>,
     pub(super) registrations: Weak<Registrations>,
     pub(super) listeners: Weak<SmbListeners>,
@@ -86,7 +95,14 @@ fn storage(router: Router<Parts>) -> Router<Parts> {
                     .map_err(RemoteError::of),
             )
         })
-        .on(|node, MountStates| async move { node.ceph.mount_states().await })
+        .on(|node, MountStates| async move {
+            let mut states = node.ceph.mount_states().await?;
+            states.extend(node.devices.states());
+            Some(states)
+        })
+        .on(|_, call: InspectDevice| async move { Some(call.answer().await) })
+        .on(|node, call: CheckDevice| async move { Some(call.answer(Arc::clone(&node.devices)).await) })
+        .on(|node, call: PrepareDirectory| async move { node.shares.prepare(call).await })
         .on(|node, IsReplacing| async move { Some(node.ceph.is_replacing()) })
         .on(|node, call: ProbeObjects| async move { Some(node.ceph.reachable_objects(call).await) })
         .on(|node, CheckEviction| async move {

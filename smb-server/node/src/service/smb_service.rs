@@ -22,7 +22,7 @@ use smb_server::{Server, ServerConfig, SystemClock, access::DomainIds};
 use smb_types::Guid;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::service::{daemon::Rpc, keytab_report, store_adapter::IncarnationStore};
+use crate::service::{keytab_report, rpc::Rpc, store_adapter::IncarnationStore};
 
 pub use holdfast_base::current::Current;
 
@@ -40,6 +40,8 @@ pub struct Parts {
     pub rpc: Rpc,
     /// Monitor of the shares' file systems.
     pub shares: Arc<ShareMonitor>,
+    /// The node's use of failover storage.
+    pub devices: Arc<holdfast_storage::device::Devices>,
 }
 
 /// The socket of syslog, and of the journal.
@@ -177,6 +179,7 @@ async fn serve_incarnation(
         smb_listeners,
         rpc,
         shares,
+        ..
     } = parts;
     let (net_name, server_guid) = store
         .with_state(|state| {
@@ -188,6 +191,7 @@ async fn serve_incarnation(
     let sessions = StorageSessions::new(shares.ceph(), incarnation);
     let storage = Arc::new(Storage {
         admission: Admission::begin(store.clone(), incarnation, ended.clone()),
+        devices: Arc::clone(&parts.devices),
         sessions: Arc::clone(&sessions),
         runtime: tokio::runtime::Handle::current(),
         programs: config.programs.clone(),
@@ -220,11 +224,8 @@ async fn serve_incarnation(
     tasks.spawn(ended.clone().run_until_cancelled_owned(reports));
     tasks.spawn(Arc::clone(shares).run(Arc::clone(&server), ended.clone()));
     tasks.spawn(snapshots);
-    tasks.spawn(
-        ended
-            .clone()
-            .run_until_cancelled_owned(free_deleted(store.clone())),
-    );
+    let freeing = free_deleted(store.clone());
+    tasks.spawn(ended.clone().run_until_cancelled_owned(freeing));
     report_keytab(parts, &tasks, &ended).await;
     tasks.close();
     // Its addresses take connections already.

@@ -26,6 +26,8 @@ const QUIET_AFTER: Duration = Duration::from_secs(30);
 pub struct Storage {
     /// Decides whether this node may use a share's directory.
     pub admission: Arc<Admission>,
+    /// Decides whether this node may use a failover storage.
+    pub devices: Arc<crate::device::Devices>,
     /// The operator's snapshot and quota programs.
     pub programs: Programs,
     /// The records.
@@ -69,6 +71,10 @@ impl BackendFactory for Storage {
             Some(program) => backend.with_quota_program(program, &share.settings.path),
             None => backend,
         }))
+    }
+
+    fn has_lost_device(&self, share: ShareId) -> bool {
+        self.devices.has_lost(share)
     }
 
     fn recovery(&self, share: ShareId) -> Option<Arc<dyn smb_server::StorageRecovery>> {
@@ -117,6 +123,9 @@ impl Storage {
         let refused = |because: &str| BackendError::MarkerMismatch {
             path: format!("{path} ({because})"),
         };
+        if !self.devices.admits(path) {
+            return Err(refused("this node does not own its storage"));
+        }
         let volume = smb_backend::inspect_volume(Path::new(path))?;
         match volume.root.marker {
             None => return Err(BackendError::MarkerMissing { path: path.clone() }),

@@ -85,6 +85,9 @@ pub async fn verify(store: &Store, path: PathBuf) -> Result<Coherence, Coherence
             .map(|node| node.id)
             .collect()
     });
+    if store.with_state(|state| state.device_at(&path.to_string_lossy()).is_some()) {
+        return Err(CoherenceError::OneOwner);
+    }
     let id = uuid::Uuid::new_v4().as_u64_pair().0;
     let begun = {
         let path = path.clone();
@@ -205,6 +208,9 @@ impl PeerCall for CoherenceStep {
 /// Why a check has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum CoherenceError {
+    /// The directory is on failover storage.
+    #[error("only the owner of its storage has the share mounted, so there is nothing to compare")]
+    OneOwner,
     /// The directory, and why this node cannot write there.
     #[error("this node cannot write in {0}: {1}")]
     NotWritable(String, String),

@@ -51,13 +51,13 @@ pub async fn inspect(path: String) -> DirectoryView {
     }
 }
 
-/// The directory at this path as all other live nodes see it.
+/// The directory at this path as all other nodes see it that should.
 pub async fn ask_peers(store: &Store, path: &str) -> Vec<(NodeId, DirectoryView)> {
     let own = store.node();
     let nodes: Vec<NodeId> = store.with_state(|state| {
         state
             .nodes()
-            .filter(|node| node.is_live() && !node.is_voter_only() && node.id != own)
+            .filter(|node| state.should_see(node, path) && node.id != own)
             .map(|node: &Node| node.id)
             .collect()
     });

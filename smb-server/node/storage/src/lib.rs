@@ -9,6 +9,7 @@ pub mod admission;
 mod backends;
 pub mod check;
 pub mod coherence;
+pub mod device;
 pub mod directories;
 pub mod fence;
 pub mod layout;

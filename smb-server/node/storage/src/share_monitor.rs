@@ -8,6 +8,8 @@
 
 mod check;
 mod isolation;
+mod moving;
+mod owner;
 mod places;
 mod schedule;
 mod triggers;
@@ -15,7 +17,6 @@ mod triggers;
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::ready,
-    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -23,34 +24,28 @@ use std::{
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use holdfast_base::hooks::{HookEvent, Hooks, KnownNodes};
 use holdfast_ceph::Ceph;
-use holdfast_network::{
-    interfaces::addresses,
-    registrations::{AddressWord, Registrations, Request},
-};
+use holdfast_network::registrations::Registrations;
 use parking_lot::Mutex;
 use persistence::{Scope, Store, WatchError};
-use persistence_model::{Command, Event, Node, NodeState, Outcome, Share, ShareId, ShareTrouble};
+use persistence_model::{Command, Event, Node, Outcome, Share, ShareId, ShareTrouble};
 use smb_server::{Server, connection_loss, events};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::{
     check::{Check, CheckState, Running, calls_hang},
+    moving::Ailing,
     places::Places,
     schedule::{Due, Schedule},
     triggers::shares_to_check,
 };
-use super::admission;
+use super::{admission, device::Devices};
 
 pub use self::isolation::{ProbeStorage, answer_probe};
 pub(super) use self::schedule::check_interval;
 
 /// Shares that are opened at one time before a client asks for them.
 const OPENING_MAX: usize = 4;
-/// A share that hangs or became read-only is left to its clients while other nodes serve it for so
-/// long: by then they have found out whether it is the same for them, and this node whether its
-/// trouble has ended with theirs.
-const MOVE_AFTER: Duration = Duration::from_secs(20);
 /// Time between two writes that find out whether a CephFS data pool is full.
 const SPACE_TEST_INTERVAL: Duration = Duration::from_secs(15);
 /// Timeout for recording a share's health in the cluster.
@@ -62,6 +57,7 @@ pub struct ShareMonitor {
     registrations: Arc<Registrations>,
     hooks: Arc<Hooks>,
     ceph: Arc<Ceph>,
+    devices: Arc<Devices>,
     /// Limits the shares that are opened at one time before a client asks for them.
     opening: Arc<Semaphore>,
     /// Shares that hang or became read-only.
@@ -70,15 +66,6 @@ pub struct ShareMonitor {
     space_tested: Mutex<BTreeMap<ShareId, Instant>>,
     /// Volumes with an OSD that only this node cannot reach.
     unreachable_volumes: Mutex<BTreeSet<u64>>,
-}
-
-/// A share that is better used at another node, if there is one.
-struct Ailing {
-    trouble: ShareTrouble,
-    /// Since when other nodes have served it meanwhile.
-    since: Instant,
-    /// Its clients were asked to move.
-    is_left: bool,
 }
 
 /// What has come of something that was due.
@@ -91,6 +78,8 @@ enum Progress {
     Done(ShareId),
     /// This node only votes, and has reported that it does not serve the share.
     Declined(ShareId),
+    /// This node does not own the share's failover storage.
+    Skipped(ShareId),
     /// A share was found to hang without a check of its own.
     Reported,
 }
@@ -103,12 +92,14 @@ impl ShareMonitor {
         registrations: Arc<Registrations>,
         hooks: Arc<Hooks>,
         ceph: Arc<Ceph>,
+        devices: Arc<Devices>,
     ) -> Arc<Self> {
         Arc::new(Self {
             store,
             registrations,
             hooks,
             ceph,
+            devices,
             opening: Arc::new(Semaphore::new(OPENING_MAX)),
             ailing: Mutex::default(),
             space_tested: Mutex::default(),
@@ -131,9 +122,8 @@ impl ShareMonitor {
 
     async fn check_shares(&self, server: Arc<Server>, ended: CancellationToken) {
         let own = self.store.node();
-        let (mut nodes, position) = self
-            .store
-            .with_state_at(|state, position| (KnownNodes::new(own, state), position));
+        let (mut nodes, position) =
+            (self.store).with_state_at(|it, at| (KnownNodes::new(own, it), at));
         let mut events = self.store.watch(position, Scope::News);
         let mut hung = server.config.share_ios.hung();
         let mut hung_before = BTreeSet::new();
@@ -165,6 +155,7 @@ impl ShareMonitor {
                     }
                     Progress::Done(share) => schedule.done(share, Instant::now()),
                     Progress::Declined(share) => schedule.declined(share, Instant::now()),
+                    Progress::Skipped(share) => schedule.skipped(share, Instant::now()),
                     Progress::Reported => {}
                 },
                 () = places.changed() => concerned = places.concerned(),
@@ -178,6 +169,7 @@ impl ShareMonitor {
                 event = events.next() => match event.as_ref().map(|placed| &*placed.event) {
                     Ok(event) => {
                         self.trigger(nodes.follow(event));
+                        self.follow_owner(&server, event);
                         if let Event::PublicAddress { .. } = event {
                             self.trigger(self.store.with_state(|s| nodes.compare_addresses(s)));
                         }
@@ -187,9 +179,7 @@ impl ShareMonitor {
                         concerned.extend(self.store.with_state(|it| shares_to_check(it, event, own)));
                     }
                     Err(WatchError::Gap { .. }) => {
-                        let (missed, position) = self
-                            .store
-                            .with_state_at(|state, position| (nodes.compare(state), position));
+                        let (missed, position) = self.store.with_state_at(|it, at| (nodes.compare(it), at));
                         self.trigger(missed);
                         events = self.store.watch(position, Scope::News);
                         concerned.extend(self.read_shares(&mut schedule, &mut places));
@@ -241,6 +231,9 @@ impl ShareMonitor {
                 Progress::Reported
             };
             return tell.boxed();
+        }
+        if !self.devices.admits(&share.settings.path) {
+            return self.stand_by(server, share).boxed();
         }
         let hangs_somewhere = self.store.with_state(|state| {
             state
@@ -346,7 +339,10 @@ impl ShareMonitor {
         let volume = share.settings.volume.id;
         let is_cut_off = self.unreachable_volumes.lock().contains(&volume);
         let now = is_cut_off.then_some(ShareTrouble::Hung).or(check.trouble);
-        let before = server.share_health.record_check(share.id, now);
+        let (before, now) = self.devices.record_check(server, share, now);
+        if now == Some(ShareTrouble::NotOwner) {
+            return self.leave_to_owner(server, share).await;
+        }
         let was_served = before.is_none_or(ShareTrouble::is_served);
         let is_served = now.is_none_or(ShareTrouble::is_served);
         // What hangs may go on.
@@ -383,7 +379,7 @@ impl ShareMonitor {
             }
             self.move_clients(share, clients);
         }
-        if before != now {
+        if before.filter(|it| *it != ShareTrouble::NotOwner) != now {
             self.trigger_share_hook(share, before, now);
         }
         if !was_served && is_served {
@@ -426,117 +422,6 @@ impl ShareMonitor {
             (_, Some(trouble)) => HookEvent::Unhealthy(share, trouble),
             (Some(trouble), None) if is_unmounted(trouble) => HookEvent::Mount(share),
             (_, None) => HookEvent::Healthy(share),
-        });
-    }
-
-    /// Moves the clients of a share that hangs or became read-only to nodes where it did not, if
-    /// there are such.
-    async fn leave_to_others(
-        &self,
-        server: &Arc<Server>,
-        share: &Share,
-        now: Option<ShareTrouble>,
-    ) {
-        // A CephFS mount that hangs is left together with its eviction, or not at all.
-        let is_ailing = |trouble: &ShareTrouble| match trouble {
-            ShareTrouble::Hung => self.ceph.own_sessions_under(share).is_empty(),
-            other => *other == ShareTrouble::ReadOnly,
-        };
-        let Some(trouble) = now.filter(is_ailing) else {
-            self.ailing.lock().remove(&share.id);
-            return;
-        };
-        let is_same = |entry: &&Ailing| entry.trouble == trouble;
-        if self
-            .ailing
-            .lock()
-            .get(&share.id)
-            .filter(is_same)
-            .is_some_and(|entry| entry.is_left)
-        {
-            return;
-        }
-        let is_served_elsewhere = !self.fit_addresses(share.id).is_empty()
-            && self.serves_elsewhere(share, false).await.is_some();
-        {
-            let mut ailing = self.ailing.lock();
-            let before = ailing
-                .get(&share.id)
-                .filter(is_same)
-                .filter(|_| is_served_elsewhere);
-            let since = before.map_or_else(Instant::now, |entry| entry.since);
-            let is_left = since.elapsed() >= MOVE_AFTER;
-            ailing.insert(
-                share.id,
-                Ailing {
-                    trouble,
-                    since,
-                    is_left,
-                },
-            );
-            if !is_left {
-                return;
-            }
-        }
-        // Read-only files can be read on; what hangs keeps its clients from looking elsewhere.
-        let clients = if trouble == ShareTrouble::Hung {
-            connection_loss::drop_share(server, share.id)
-        } else {
-            connection_loss::clients_of_share(server, share.id)
-        };
-        self.send_away(share, trouble, clients);
-    }
-
-    fn send_away(&self, share: &Share, trouble: ShareTrouble, clients: BTreeSet<IpAddr>) {
-        let (name, count) = (&share.name, clients.len());
-        tracing::warn!(
-            share = name,
-            clients = count,
-            "{trouble}, at this node only: its clients are moved to other nodes"
-        );
-        self.move_clients(share, clients);
-    }
-
-    /// SMB addresses of the other nodes where the share has no trouble.
-    fn fit_addresses(&self, share: ShareId) -> BTreeSet<IpAddr> {
-        let own = self.store.node();
-        self.store.with_state(|state| {
-            let is_fit = |node: &&Node| {
-                node.id != own && node.state == NodeState::Up && !node.troubles.contains_key(&share)
-            };
-            state.nodes().filter(is_fit).flat_map(addresses).collect()
-        })
-    }
-
-    /// Sends these clients, through their witnesses, to nodes where the share has no trouble.
-    fn move_clients(&self, share: &Share, clients: BTreeSet<IpAddr>) {
-        let to = self.fit_addresses(share.id);
-        let from = self.store.with_state(|state| {
-            state
-                .node(self.store.node())
-                .map(addresses)
-                .unwrap_or_default()
-        });
-        if clients.is_empty() || to.is_empty() {
-            return;
-        }
-        let to = to
-            .into_iter()
-            .map(|ip| AddressWord { ip, online: true })
-            .collect();
-        let request = Request::LeaveNode {
-            from: from.into_iter().collect(),
-            clients: clients.into_iter().collect(),
-            to,
-        };
-        let (registrations, share) = (Arc::clone(&self.registrations), share.name.clone());
-        tokio::spawn(async move {
-            let told = registrations.carry_out(&request).await;
-            tracing::info!(
-                share,
-                registrations = told.registrations,
-                "clients of the share asked to move to other nodes"
-            );
         });
     }
 

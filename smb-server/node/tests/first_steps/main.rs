@@ -5,6 +5,7 @@
 mod acl;
 mod acl_stores;
 mod doctor;
+mod failover_storage;
 mod journal;
 mod namespace;
 mod package;

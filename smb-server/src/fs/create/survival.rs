@@ -81,6 +81,8 @@ async fn judge(
     record.granted_access |= AccessMask::READ_DATA;
     let has_survived = match writes.cache.as_deref() {
         None => false,
+        // The cache has gone with its mount, even if this machine has had it.
+        Some(_) if caller.server().is_on_device(record.share) => false,
         Some(cache) if caller.tree()?.share.is_on_shared_storage() => {
             caller.begin_wait().await?;
             is_written_back(caller, &record, cache).await?

@@ -3,7 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use persistence_model::{
-    ClusterOption, Share as ShareRecord, ShareId, ShareOption, Volume as VolumeMark,
+    ClusterOption, Share as ShareRecord, ShareId, ShareOption, ShareTrouble, Volume as VolumeMark,
 };
 use smb_backend::{DescriptorStore, RootId};
 use smb_types::NtStatus;
@@ -226,6 +226,13 @@ impl Server {
             }
         }
         let mut volumes = self.volumes.lock();
+        // The share may have been dropped meanwhile. Its root would keep the file system mounted.
+        if self.share_health.trouble(record.id) == Some(ShareTrouble::NotOwner) {
+            return Err(Refusal::new(
+                NtStatus::SHARE_UNAVAILABLE,
+                "the share's storage has another owner",
+            ));
+        }
         // A concurrent tree connect may have opened it first; all must use the same root.
         if let Some(first) = volumes.get(&record.id).filter(is_current) {
             return Ok(first.clone());
@@ -276,6 +283,11 @@ impl Server {
             .lock()
             .get(&share.share_id)
             .is_some_and(|volume| Arc::ptr_eq(&volume.names, names))
+    }
+
+    /// Tells whether a share is on failover storage, which refuses the writes of a former owner.
+    pub(crate) fn is_on_device(&self, share_id: ShareId) -> bool {
+        (self.store).with_state(|state| state.device_of(share_id).is_some())
     }
 
     /// Closes the root of a share; the next tree connect opens it again.

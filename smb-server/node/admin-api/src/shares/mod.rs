@@ -34,9 +34,12 @@ pub struct TroubleView {
     pub node: u64,
     /// The node serves the share nevertheless.
     pub served: bool,
-    /// `no_directory`, `no_marker`, `other_volume`, `failing`, `hung`, `read_only`, `full` or
-    /// `standby`.
+    /// `no_directory`, `no_marker`, `other_volume`, `failing`, `hung`, `read_only`, `full`,
+    /// `standby` or `not_owner`.
     pub trouble: String,
+    /// The node is a healthy standby of the share's failover storage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_take_over: bool,
     /// For people.
     pub text: String,
 }

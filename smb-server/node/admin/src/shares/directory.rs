@@ -36,6 +36,10 @@ pub(super) async fn check(path: &str) -> Result<(), Problem> {
 
 /// Checks the directory of a new share. False: it is still to be created.
 pub(super) async fn check_new(admin: &Admin, share: &ShareView) -> Result<bool, Problem> {
+    if !admin.devices.admits(&share.path) {
+        return Err(bad("its storage is changing its owner: try again"));
+    }
+    super::at_owner::check_spelling(admin, &share.path).await?;
     let point = admin
         .store
         .with_state(|it| Some(it.storage_at(&share.path)?.1.mount_point.clone()));
@@ -213,7 +217,7 @@ pub(super) async fn coherent(
     if admin.store.with_state(|state| {
         state
             .nodes()
-            .filter(|node| node.is_live() && !node.is_voter_only())
+            .filter(|node| state.should_see(node, path))
             .count()
     }) < 2
     {

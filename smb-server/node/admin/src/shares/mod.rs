@@ -1,5 +1,6 @@
 //! Shares: what they are, and what they allow.
 
+mod at_owner;
 mod directory;
 mod error;
 mod features;
@@ -13,6 +14,7 @@ mod restripe;
 mod view;
 mod volume;
 
+pub use at_owner::PrepareDirectory;
 pub(crate) use options::on_disk as user_on_disk;
 pub use preset::{apply as apply_preset, close_directory};
 pub use remote::RemoteShares;
@@ -119,6 +121,11 @@ pub(super) async fn adopt(
         .store
         .with_state(|state| state.share_by_name(&body.name).cloned());
     let share = found.ok_or_else(|| no_such_share(&body.name))?;
+    if let Some(owner) = at_owner::owner_of(&admin, &share.settings.path)? {
+        return Err(bad(format!(
+            "run this at node {owner}, which owns the share's storage"
+        )));
+    }
     volume::check_not_a_copy(&admin, &share)?;
     let ShareSettings { path, volume, .. } = &share.settings;
     let others = directories::ask_peers(&admin.store, path).await;

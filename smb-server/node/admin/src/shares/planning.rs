@@ -18,6 +18,7 @@ use persistence_model::{
 };
 
 use super::{
+    at_owner::{self, PrepareDirectory},
     check_owned, directory, features,
     lookup::{named, no_such_share},
     options, volume,
@@ -192,10 +193,31 @@ fn new_directory(admin: &Admin, step: &Step) -> Option<(Option<ShareId>, ShareVi
 }
 
 pub(crate) async fn check_directory(admin: &Admin, step: &Step) -> Result<(), Problem> {
-    match new_directory(admin, step) {
-        Some((_, share)) => directory::check_new(admin, &share).await.map(drop),
-        None => Ok(()),
+    let Some((_, share)) = new_directory(admin, step) else {
+        return Ok(());
+    };
+    match at_owner::owner_of(admin, &share.path)? {
+        Some(owner) => {
+            let call = PrepareDirectory {
+                share,
+                others: None,
+            };
+            call.send(admin, owner).await.map(drop)
+        }
+        None => directory::check_new(admin, &share).await.map(drop),
     }
+}
+
+/// Does the work on a directory of this node's failover storage, for another node.
+pub(super) async fn answer(
+    admin: &Admin,
+    call: PrepareDirectory,
+) -> Result<Option<Volume>, Problem> {
+    let Some(prepared) = call.others else {
+        return directory::check_new(admin, &call.share).await.map(|_| None);
+    };
+    let others = [directory::served_shares(admin, None), prepared].concat();
+    Ok(Some(prepare_here(admin, &call.share, others).await?.volume))
 }
 
 /// Checks the coherence of new directories, and gives them their markers. Returns warnings.
@@ -238,6 +260,27 @@ pub(crate) async fn prepare_storage(
 }
 
 async fn prepare(
+    admin: &Admin,
+    share: &ShareView,
+    mut others: Vec<ShareSettings>,
+) -> Result<Directory, Problem> {
+    let Some(owner) = at_owner::owner_of(admin, &share.path)? else {
+        return prepare_here(admin, share, others).await;
+    };
+    (admin.store).with_state(|state| others.retain(|it| state.device_at(&it.path).is_some()));
+    let call = PrepareDirectory {
+        share: share.clone(),
+        others: Some(others),
+    };
+    let volume = call.send(admin, owner).await?;
+    Ok(Directory {
+        path: share.path.clone().into(),
+        volume: volume.ok_or_else(|| bad("the owner has not prepared the directory"))?,
+        coherence: None,
+    })
+}
+
+async fn prepare_here(
     admin: &Admin,
     share: &ShareView,
     others: Vec<ShareSettings>,
@@ -289,8 +332,18 @@ pub(crate) async fn confirm_volume_ids(
     for (id, path) in paths {
         let timeout = format!("{}: the file system does not answer", path.display());
         let shares = directory::served_shares(admin, None);
-        let found = may_hang::briefly(move || directories::id_of_neighbour(&path, &shares));
-        let found = found.await.ok_or_else(|| bad(timeout))?;
+        let on_device = admin.store.with_state(|state| {
+            Some(
+                state
+                    .volumes_on(state.device_at(&path.to_string_lossy())?)
+                    .pop_first(),
+            )
+        });
+        let search = may_hang::briefly(move || directories::id_of_neighbour(&path, &shares));
+        let found = match on_device {
+            Some(found) => found,
+            None => search.await.ok_or_else(|| bad(timeout))?,
+        };
         has_new_id |= found.is_none();
         for directory in new.iter_mut().filter(|it| it.volume.id == id) {
             directory.volume.id = found.unwrap_or(id);

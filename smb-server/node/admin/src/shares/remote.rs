@@ -1,4 +1,4 @@
-//! Shares that administrators add from Windows.
+//! Shares that administrators add from Windows, or at another node.
 
 use std::{
     error::Error,
@@ -11,8 +11,10 @@ use admin_api::{
 };
 use axum::http::StatusCode;
 use futures::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
+use holdfast_base::{peers::PeerCall, remote_error::RemoteError};
 use smb_server::ShareMaker;
 
+use super::PrepareDirectory;
 use crate::{
     Admin, Problem,
     planned::{self, Item},
@@ -27,6 +29,15 @@ impl RemoteShares {
     pub fn through(&self, admin: &Arc<Admin>) {
         // Set before: the first one stays.
         let _ = self.0.set(Arc::downgrade(admin));
+    }
+
+    /// Answers the node at which a share on this node's failover storage is being added.
+    pub async fn prepare(
+        &self,
+        call: PrepareDirectory,
+    ) -> Option<<PrepareDirectory as PeerCall>::Reply> {
+        let admin = self.0.get()?.upgrade()?;
+        Some((super::planning::answer(&admin, call).await).map_err(RemoteError::of))
     }
 
     async fn add_share(

@@ -24,6 +24,7 @@ pub(crate) fn troubles(records: &Records, only: Option<ShareId>) -> Vec<TroubleV
                 .unwrap_or_default(),
             node: node.id.0,
             served: trouble.is_served(),
+            can_take_over: !trouble.is_served() && records.could_serve(node, *share),
             trouble: trouble.word().to_owned(),
             text: records
                 .volume_refusal(node.id, *share)

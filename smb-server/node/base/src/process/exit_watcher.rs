@@ -48,6 +48,8 @@ struct Order {
     report: ExitReport,
     data_dir: PathBuf,
     mark: PathBuf,
+    /// The mount points of the failover storages.
+    devices: Vec<PathBuf>,
 }
 
 /// Keeps a watcher running until this process exits. Call it before the store serves.
@@ -71,7 +73,7 @@ pub fn start(store: &Store, data_dir: &Path) {
     };
     let node_joined = Arc::clone(&supervisor.node_joined);
     store.observe(move |event| {
-        if matches!(event, Event::NodeUp { .. }) {
+        if matches!(event, Event::NodeUp { .. } | Event::StorageChanged { .. }) {
             node_joined.notify_one();
         }
     });
@@ -141,6 +143,12 @@ impl Supervisor {
                     report,
                     data_dir: self.data_dir.clone(),
                     mark: self.mark.clone(),
+                    devices: self.store.with_state(|state| {
+                        state
+                            .devices()
+                            .map(|it| it.config.mount_point.clone().into())
+                            .collect()
+                    }),
                 })?;
                 line.push(b'\n');
                 if line != last {
@@ -200,6 +208,7 @@ async fn watch() -> io::Result<()> {
     if ChangeMark::is_set(&order.mark) {
         return Ok(());
     }
+    flush(order.devices).await;
     let is_deleted = async {
         sleep(REFRESH_PAUSE).await;
         while order.data_dir.exists() {
@@ -211,6 +220,18 @@ async fn watch() -> io::Result<()> {
         () = is_deleted => {}
     }
     Ok(())
+}
+
+/// Writes the cache of each failover storage back before its next owner fences this machine. If that
+/// takes longer than the node lease, the leader does not wait.
+async fn flush(points: Vec<PathBuf>) {
+    let flush = |point: PathBuf| {
+        crate::may_hang::briefly(move || {
+            let is_mounted = smb_backend::mounted_on(&point).is_ok_and(|it| it.is_some());
+            _ = is_mounted.then(|| std::fs::File::open(&point).map(rustix::fs::syncfs));
+        })
+    };
+    futures::future::join_all(points.into_iter().map(flush)).await;
 }
 
 /// An exit waits for I/O that hangs. The kernel signals only the end of an exit, not its beginning.

@@ -35,8 +35,8 @@ pub enum IpCommand {
 /// An address with its subnet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subnet {
-    address: IpAddr,
-    prefix: u8,
+    pub(super) address: IpAddr,
+    pub(super) prefix: u8,
 }
 
 impl std::str::FromStr for Subnet {

@@ -6,7 +6,7 @@ use admin_api::{
     answer::Named,
     changes::ShareRename,
     routes::{
-        GetShares, GetSharesAcl, GetStatus, PostShares, PostSharesAcl, PostSharesAdopt,
+        GetShares, GetSharesAcl, GetStatus, GetStorage, PostShares, PostSharesAcl, PostSharesAdopt,
         PostSharesRemove, PostSharesRename, PostSharesSet, PostSharesVerify,
     },
     shares::{
@@ -226,7 +226,10 @@ pub fn run(command: &ShareCommand) -> Result<(), Failure> {
             let mut options = options(None, &args.options)?;
             // The node checks directories of its own machine.
             if let Some(path) = options.path.as_mut().filter(|_| args.at.node.is_none()) {
-                *path = existing(Path::new(path))?.display().to_string();
+                match existing(Path::new(path)) {
+                    Err(_) if is_on_device(&args.at, Path::new(path)) => {}
+                    found => *path = found?.display().to_string(),
+                }
             }
             let name = args.name.clone();
             let set = ShareSet { name, options };
@@ -346,11 +349,20 @@ fn on_storage(client: &AdminClient, args: &ShareArgs) -> Result<ShareArg, Failur
     Ok(share)
 }
 
+/// Tells whether a path is on a failover storage, where only its owner can check it.
+fn is_on_device(at: &At, path: &Path) -> bool {
+    let storages = AdminClient::of(at).and_then(|client| client.call(GetStorage));
+    let mut storages = storages.into_iter().flatten();
+    storages.any(|it| it.device.is_some() && path.starts_with(&it.mount.mount_point))
+}
+
 fn add(args: &ShareArgs) -> Result<(), Failure> {
     let client = AdminClient::patient(&args.at)?;
     // The node checks directories of its own machine.
     let create_directory = args.create || args.storage.is_some();
-    let (name, s) = if args.at.node.is_some() || create_directory {
+    let is_at_owner = |dir: &Path| !dir.exists() && is_on_device(&args.at, dir);
+    let is_elsewhere = args.at.node.is_some() || args.share.dir.as_deref().is_some_and(is_at_owner);
+    let (name, s) = if is_elsewhere || create_directory {
         settings_elsewhere(&on_storage(&client, args)?)?
     } else {
         settings(&args.share)?
@@ -506,13 +518,7 @@ fn lines(share: &ShareView) -> Vec<String> {
             lines.push("  its share permissions are empty: all access is denied".to_owned());
         }
     }
-    for trouble in &share.troubles {
-        let served = if trouble.served { "" } else { "not served " };
-        lines.push(format!(
-            "  {served}at node {}: {}",
-            trouble.node, trouble.text
-        ));
-    }
+    lines.extend(trouble_lines(share));
     match share.descriptors.as_deref() {
         Some("unprotected") => {
             lines.push("  file owners on disk can change the ACLs of their files".to_owned())
@@ -534,4 +540,15 @@ fn lines(share: &ShareView) -> Vec<String> {
         );
     }
     lines
+}
+
+fn trouble_lines(share: &ShareView) -> impl Iterator<Item = String> {
+    share.troubles.iter().map(|trouble| {
+        let served = match (trouble.served, trouble.can_take_over) {
+            (true, _) => "",
+            (false, true) => "standby ",
+            (false, false) => "not served ",
+        };
+        format!("  {served}at node {}: {}", trouble.node, trouble.text)
+    })
 }

@@ -170,7 +170,12 @@ fn of_shares(
     let has_owners = activity.shares.iter().any(|share| share.owner.is_some());
     let mut shown: Vec<&ShareUse> = activity.shares.iter().collect();
     if shown.len() > SHARES {
-        let troubled: BTreeSet<_> = status.troubles.iter().map(|it| &it.share).collect();
+        let troubled: BTreeSet<_> = status
+            .troubles
+            .iter()
+            .filter(|it| !it.can_take_over)
+            .map(|it| &it.share)
+            .collect();
         shown.sort_by_key(|it| {
             Reverse((troubled.contains(&it.share), it.owner.is_some(), it.handles))
         });
@@ -215,7 +220,9 @@ fn of_share(
     let has_server =
         (status.nodes.iter()).any(|it| it.state != NodeState::Down && !it.smb.is_empty());
     let troubles = status.troubles.iter();
-    let troubles: Vec<_> = troubles.filter(|t| t.share == share.share).collect();
+    let troubles: Vec<_> = troubles
+        .filter(|t| t.share == share.share && !t.can_take_over)
+        .collect();
     let rates = nodes.iter().flat_map(|node| &node.shares);
     let rates = rates.filter(|rate| rate.share == share.share);
     let handles = admin_api::in_use::Filter {

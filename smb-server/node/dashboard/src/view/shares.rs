@@ -133,7 +133,7 @@ fn options(api: &Api, share: &ShareView) -> Html {
     html! {
         p { code { (unc_path(api.net_name(), share)) } }
         p { (used(share.space.as_ref())) }
-        @for trouble in &share.troubles { p .bad { "Node " (trouble.node) ": " (trouble.text) } }
+        @for trouble in &share.troubles { p .bad[!trouble.can_take_over] { "Node " (trouble.node) ": " (trouble.text) } }
         h2 { "Options" }
         (table(["Option", "Value"], rows, ""))
         p {

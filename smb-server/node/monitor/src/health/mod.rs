@@ -2,6 +2,7 @@
 //! `doctor`, the dashboard and the metric `holdfast_health_findings` only show its result.
 
 pub mod access;
+mod devices;
 mod incidents;
 pub mod machine;
 mod nodes;
@@ -67,6 +68,7 @@ pub fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = nodes::findings(facts);
     found.extend(shares::findings(facts));
     found.extend(storage::findings(facts));
+    found.extend(devices::findings(facts));
     found.extend(floating_ips(facts));
     found.extend(readiness::fence_findings(facts));
     found.extend(readiness::journal_findings(facts));

@@ -208,10 +208,13 @@ fn shares(facts: &Facts<'_>) -> Option<ReadinessGap> {
         .nodes()
         .filter(|node| node.is_live() && !node.is_voter_only() && works(facts, node.id))
         .collect();
-    let alone = facts
-        .records
-        .shares()
-        .filter(|share| servers.iter().filter(|node| node.serves(share.id)).count() < 2);
+    let alone = facts.records.shares().filter(|share| {
+        servers
+            .iter()
+            .filter(|node| facts.records.could_serve(node, share.id))
+            .count()
+            < 2
+    });
     let names = some_of(&Vec::from_iter(alone.map(|share| share.name.clone())))?;
     Some(gap(
         "shares",

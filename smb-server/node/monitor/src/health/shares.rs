@@ -25,7 +25,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         .nodes()
         .filter(|node| node.is_live() && !node.is_voter_only());
     for node in servers {
-        let troubles = node.troubles.iter();
+        // The findings of their storage say what is wrong with these.
+        let troubles = (node.troubles.iter()).filter(|(_, it)| **it != ShareTrouble::NotOwner);
         found.extend(troubles.filter_map(|(share, what)| trouble(facts, node, *share, *what)));
     }
     found.extend(incoherent(facts));

@@ -1,7 +1,7 @@
 //! What the cluster loses if one node stops.
 
 use persistence::Quorum;
-use persistence_model::{Node, NodeId, ShareTrouble, State as Records};
+use persistence_model::{Node, NodeId, NodeState, ShareTrouble, State as Records};
 
 /// Shares that a message names.
 const NAMES_MAX: usize = 5;
@@ -24,6 +24,13 @@ pub fn risks(quorum: &Quorum, records: &Records, node: NodeId) -> Vec<String> {
         ));
     }
     risks.extend(unserved(records, node, stays));
+    let is_drained = records
+        .node(node)
+        .is_some_and(|it| it.state == NodeState::Draining);
+    let owned = records
+        .devices()
+        .filter(|it| is_drained && it.owner() == Some(node));
+    risks.extend(owned.map(|it| format!("it still owns storage {}", it.name)));
     risks
 }
 
@@ -37,9 +44,9 @@ pub fn unserved(records: &Records, node: NodeId, stays: impl Fn(NodeId) -> bool)
         .collect();
     // A node stands by from the moment that it begins to hand a share over.
     let can_serve = |id| own.serves(id) || own.troubles.get(&id) == Some(&ShareTrouble::Standby);
-    let shares = records
-        .shares()
-        .filter(|share| can_serve(share.id) && !others.iter().any(|it| it.serves(share.id)));
+    let shares = records.shares().filter(|share| {
+        can_serve(share.id) && !others.iter().any(|it| records.could_serve(it, share.id))
+    });
     let names: Vec<_> = shares
         .take(NAMES_MAX)
         .map(|share| share.name.as_str())

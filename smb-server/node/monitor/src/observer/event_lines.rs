@@ -32,6 +32,7 @@ pub fn line_of(position: EventPosition, event: &Event) -> EventLine {
                 ..of("node_down", text)
             }
         }
+        Event::StorageChanged { name, owner } => storage_changed(name, *owner, line.clone()),
         Event::FilesBlocked { node, on } => files_blocked(*node, *on, line.clone()),
         Event::NodeDraining { node, on } => {
             let text = format!(
@@ -263,6 +264,18 @@ pub fn line_of(position: EventPosition, event: &Event) -> EventLine {
             file: Some(words(file)),
             ..of(FILE_CHANGED, format!("file {} changed", words(file)))
         },
+    }
+}
+
+fn storage_changed(name: &str, owner: Option<NodeId>, line: EventLine) -> EventLine {
+    let state = owner.map_or("no owner".to_owned(), |it| {
+        format!("node {it} as its owner")
+    });
+    EventLine {
+        kind: "storage_changed".to_owned(),
+        text: format!("storage {name} has changed, and has {state}"),
+        node: owner.map(|it| it.0),
+        ..line
     }
 }
 

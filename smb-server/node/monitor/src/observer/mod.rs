@@ -59,6 +59,7 @@ pub struct Observer {
     witness: Arc<WitnessService>,
     current: Current,
     share_ios: Arc<ShareIos>,
+    devices: Arc<holdfast_storage::device::Devices>,
     load: Load,
     space: space::Space,
     slow_files: slow_files::SlowFiles,
@@ -72,6 +73,8 @@ pub struct Observed {
     pub fencer: Arc<Fencer>,
     /// The node's use of Ceph.
     pub ceph: Arc<Ceph>,
+    /// The node's use of failover storage.
+    pub devices: Arc<holdfast_storage::device::Devices>,
     /// The records.
     pub store: Store,
     /// The node's configuration.
@@ -99,6 +102,7 @@ impl Observer {
             current,
             share_ios,
             history,
+            devices,
         } = observed;
         Arc::new(Self {
             fencer,
@@ -108,6 +112,7 @@ impl Observer {
             witness,
             current,
             share_ios,
+            devices,
             load: Load::default(),
             space: space::Space::default(),
             slow_files: slow_files::SlowFiles::default(),

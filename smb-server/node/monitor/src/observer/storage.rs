@@ -70,6 +70,7 @@ impl Observer {
             journal_bytes: journals.iter().map(|it| it.unmerged_bytes).sum(),
             recovery_s: Some(estimate.recovery_s),
             recovery_without_journals_s: Some(estimate.recovery_without_journals_s),
+            devices: self.devices.states(),
             mount_failures: self.ceph.mount_failures(),
             outdated_mounts: self.ceph.outdated_mounts(),
             stalled_files: stalled.map(|(share, path)| (name(share), path)).collect(),

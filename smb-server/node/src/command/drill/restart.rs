@@ -26,7 +26,7 @@ pub(super) fn consequences(status: &Status, node: u64) -> Vec<String> {
     for trouble in status
         .troubles
         .iter()
-        .filter(|it| it.node != node && !it.served)
+        .filter(|it| it.node != node && !it.served && !it.can_take_over)
     {
         lines.push(format!(
             "node {} cannot take over share {}",

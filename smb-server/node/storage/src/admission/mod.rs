@@ -276,7 +276,12 @@ impl Admission {
         entry: &Arc<Entry>,
         directory: &Directory,
     ) -> Option<VolumeRefusal> {
-        if let Some(refusal) = self.check_directory(share, entry, directory).await {
+        // Only the owner of a failover storage comes here, and it has checked the file system's UUID.
+        let is_alone = (self.store).with_state(|state| state.device_of(share.id).is_some());
+        if is_alone {
+            let mut state = entry.state.lock();
+            (state.phase, state.refusal) = (Phase::Confirmed, None);
+        } else if let Some(refusal) = self.check_directory(share, entry, directory).await {
             return Some(refusal);
         }
         let refusal = self
@@ -287,7 +292,7 @@ impl Admission {
             tracing::warn!(share = share.name, "share refused: {new}");
         }
         match refusal {
-            None => self.check_serving(share, entry, directory).await,
+            None if !is_alone => self.check_serving(share, entry, directory).await,
             refusal => refusal,
         }
     }

@@ -13,7 +13,7 @@ use holdfast_base::{
 use holdfast_ceph::key_remedy;
 use persistence::{Fence, Store};
 use persistence_model::{
-    CEPH_FENCE, Command, FenceCommand, FenceSettings, Node, NodeId, Outcome, Share,
+    CEPH_FENCE, Command, FenceCommand, FenceSettings, Node, NodeId, Outcome, Share, ShareTrouble,
 };
 use serde::{Deserialize, Serialize};
 use smb_backend::CephMount;
@@ -67,7 +67,10 @@ impl Fencer {
     /// The mounts of the continuously available shares at this node. None: it is not CephFS.
     async fn ca_shares(&self) -> Result<Vec<(String, Option<CephMount>)>, may_hang::NoResult> {
         let shares: Vec<Share> = self.store.with_state(|state| {
-            let ca = state.shares().filter(|share| share.settings.ca);
+            // Failover storage is its own fence.
+            let ca = state
+                .shares()
+                .filter(|it| it.settings.ca && state.device_of(it.id).is_none());
             ca.cloned().collect()
         });
         let mount = |share: Share| {
@@ -90,9 +93,9 @@ impl Fencer {
             }
         }
         self.store.with_state(|state| {
-            let well = state
-                .nodes()
-                .filter(|n| n.is_live() && n.troubles.is_empty());
+            let well = state.nodes().filter(|n| {
+                n.is_live() && n.troubles.values().all(|it| *it == ShareTrouble::NotOwner)
+            });
             let storage = well.filter_map(|node| state.node_storage(node.id, node.incarnation));
             let sessions = storage.flat_map(|storage| &storage.ceph);
             mounts.extend(sessions.map(|session| (session.fsid.clone(), session.client)));

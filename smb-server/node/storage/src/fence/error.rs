@@ -39,6 +39,11 @@ pub enum FenceError {
         "the CephFS client under {0} does not report ceph.client_id: that needs Linux 5.12 or ceph-fuse 16"
     )]
     NoSession(String),
+    /// No level is a program.
+    #[error(
+        "no fence can power node {0} off: switch its machine off, and run `holdfast node confirm-dead {0}`"
+    )]
+    NoPowerFence(persistence_model::NodeId),
     /// The failures of all levels, in their order.
     #[error("{}", Vec::from_iter(.0.iter().map(Self::to_string)).join("; "))]
     Levels(Vec<Self>),

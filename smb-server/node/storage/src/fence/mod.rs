@@ -6,6 +6,7 @@
 pub mod arguments;
 pub mod check;
 mod error;
+mod power;
 mod programs;
 pub mod readiness;
 
@@ -23,6 +24,7 @@ use persistence_model::{CEPH_FENCE, CephSession, FenceSettings, Node, NodeId, Sh
 use self::programs::Program;
 
 pub use error::FenceError;
+pub use power::record_power_off;
 
 /// One way to fence a node.
 #[derive(Debug)]
@@ -151,7 +153,7 @@ impl Fencer {
                     .evict_by_any_node(node.id, &mounts)
                     .await
                     .map_err(FenceError::Eviction),
-                Level::Program(program) => program.fence(node, &mounts).await,
+                Level::Program(program) => self.run_program(program, node).await,
                 // It last fed its watchdog while it had its lease, which has expired.
                 Level::Watchdog(timeout) => {
                     tokio::time::sleep(*timeout).await;
@@ -196,8 +198,15 @@ impl FenceAgent for Agent {
     }
 
     fn covered_volumes(&self, node: NodeId) -> Vec<u64> {
-        let fencer = self.0.upgrade().filter(|fencer| fencer.ceph.evicts());
-        fencer.map_or_else(Vec::new, |fencer| fencer.ceph_volumes(node))
+        let Some(fencer) = self.0.upgrade() else {
+            return Vec::new();
+        };
+        let of_ceph = fencer.ceph.evicts().then(|| fencer.ceph_volumes(node));
+        // No node serves these before it has fenced the former owner.
+        let of_devices = (fencer.store).with_state(|state| {
+            Vec::from_iter(state.devices().flat_map(|it| state.volumes_on(it)))
+        });
+        of_ceph.into_iter().flatten().chain(of_devices).collect()
     }
 
     fn prepare(&self, node: NodeId) {

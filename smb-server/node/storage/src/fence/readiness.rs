@@ -6,7 +6,7 @@ use admin_api::readiness::FenceTest;
 use futures::future::join_all;
 use holdfast_base::may_hang;
 use holdfast_ceph::{Ceph, recovery};
-use persistence_model::{Event, Node, ShareId};
+use persistence_model::{Device, Event, Node, ShareId};
 use smb_backend::CephMount;
 use tokio::time::timeout;
 
@@ -34,6 +34,8 @@ struct Subject {
     shares: BTreeMap<u64, (String, String)>,
     /// The shares that may use failover journals.
     journals: Vec<ShareId>,
+    /// The number of failover storages.
+    devices: usize,
 }
 
 /// Runs for the life of the process.
@@ -45,6 +47,7 @@ pub async fn keep_tested(fencer: Arc<Fencer>) {
             event,
             Event::SettingsChanged
                 | Event::NodeUp { .. }
+                | Event::StorageChanged { .. }
                 | Event::ShareChanged { .. }
                 | Event::ShareTrouble { .. }
         ) {
@@ -105,9 +108,10 @@ impl Fencer {
             };
             let shares = records
                 .shares()
-                .filter(|share| share.settings.ca && serves(share.id));
+                .filter(|it| it.settings.ca && serves(it.id) && records.device_of(it.id).is_none());
             Subject {
                 levels,
+                devices: records.devices().count(),
                 journals: records
                     .shares()
                     .filter(|it| it.settings.ca && records.share_uses_journals(it.id))
@@ -161,6 +165,18 @@ impl Fencer {
                 .map(|error| error.to_string());
         } else if !on_ceph.is_empty() {
             test.delay_s = test.delay_s.max(SESSION_TIMEOUT_S);
+        }
+        let needs_power_off = |it: &&Device| it.ownership.fence == device_owner::Fence::PowerOff;
+        let unfenced =
+            (self.store).with_state(|it| Some(it.devices().find(needs_power_off)?.name.clone()));
+        match unfenced {
+            Some(_) if self.has_program() => test.runs_program = true,
+            Some(name) => {
+                test.failure = Some(format!(
+                    "storage {name} needs a fence that powers machines off"
+                ))
+            }
+            None => {}
         }
         for level in &levels {
             let Level::Program(program) = level else {

@@ -150,6 +150,18 @@ impl Schedule {
         self.done(share, now);
     }
 
+    /// A share needed no look because of its storage's owner, which can change at any moment.
+    pub(super) fn skipped(&mut self, share: ShareId, now: Instant) {
+        let is_stale = self.under_way.get(&share).is_some_and(|it| it.is_stale);
+        self.done(share, now);
+        if let Some(entry) = self.shares.get_mut(&share) {
+            entry.begun = None;
+        }
+        if is_stale {
+            self.ask(share, now);
+        }
+    }
+
     /// What was seen has had its consequences.
     pub(super) fn done(&mut self, share: ShareId, now: Instant) {
         let Some(look) = self.under_way.remove(&share) else {

@@ -2,6 +2,7 @@
 
 mod ceph;
 mod ceph_output;
+pub(super) mod device;
 mod rights;
 mod rotate;
 mod users;
@@ -15,7 +16,9 @@ use std::{
 use admin_api::{
     answer::Named,
     routes::{GetStatus, GetStorage, PostStorage, PostStorageMonitors, PostStorageRemove},
-    storage::{MountClient, MountState, StorageAdd, StorageMonitors, StorageMount, StorageView},
+    storage::{
+        DeviceAdd, MountClient, MountState, StorageAdd, StorageMonitors, StorageMount, StorageView,
+    },
 };
 pub use ceph::CephArgs;
 use clap::{Args, Subcommand};
@@ -42,11 +45,15 @@ const POLL_PAUSE: Duration = Duration::from_millis(300);
 /// `storage`.
 #[derive(Debug, Subcommand)]
 pub enum StorageCommand {
-    /// Create keys for a CephFS, and mount it on every node. Exit code 69 if a node cannot mount it
+    /// Add a CephFS that every node mounts, or a LUN or DRBD resource with one owner. Exit code 69 if
+    /// a node cannot use it
     Add(Box<AddArgs>),
     /// List the storage, with its state at each node
     List(LookArgs),
-    /// Repair the keys of a storage, or give Ceph's monitors new addresses
+    /// Hand a LUN or DRBD resource to another node
+    Move(device::MoveArgs),
+    /// Repair the keys of a CephFS, or give its monitors new addresses; check a LUN or DRBD resource
+    /// for new nodes, which interrupts its service briefly
     Renew(Box<RenewArgs>),
     /// Replace all keys, and then the mounts, one node at a time. Exit code 69 if old keys remain
     Rotate(Box<RotateArgs>),
@@ -56,13 +63,14 @@ pub enum StorageCommand {
 
 /// `storage add`.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("kind").required(true).args(["cephfs", "device", "drbd"]))]
 pub struct AddArgs {
     /// The name, and how Ceph is reached.
     #[command(flatten)]
     pub storage: StorageArgs,
     /// The name of the Ceph file system
     #[arg(long, value_name = "FS")]
-    pub cephfs: String,
+    pub cephfs: Option<String>,
     /// An existing directory in it, or the output of `ceph fs subvolume getpath`
     #[arg(long, value_name = "DIR", default_value = "/")]
     pub path: PathBuf,
@@ -81,6 +89,9 @@ pub struct AddArgs {
     /// Give an existing storage this file system, as after a restore. Its shares must not be served
     #[arg(long)]
     pub replace: bool,
+    /// For a LUN or a DRBD resource.
+    #[command(flatten)]
+    pub failover: device::DeviceArgs,
 }
 
 /// `storage renew`.
@@ -92,6 +103,9 @@ pub struct RenewArgs {
     /// Only set the addresses of Ceph's monitors, as in `mon_host`; needs no key
     #[arg(long, value_name = "ADDRESSES", conflicts_with = "CephArgs")]
     pub monitors: Option<String>,
+    /// Take a LUN that another cluster has reserved, as after a restore
+    #[arg(long, conflicts_with_all = ["CephArgs", "monitors"])]
+    pub take_over: bool,
 }
 
 /// A storage, and how Ceph is reached.
@@ -113,6 +127,10 @@ pub struct StorageArgs {
 /// Ceph or the node refuses, or a node cannot mount.
 pub fn run(command: &StorageCommand) -> Result<(), Failure> {
     match command {
+        StorageCommand::Add(args) if args.cephfs.is_none() => {
+            device::add(&args.storage, &args.failover, args.mount_point.as_deref())
+        }
+        StorageCommand::Move(args) => device::relocate(args),
         StorageCommand::Add(args) => add_and_show(&args.storage, mount_of(args)?, args.replace),
         StorageCommand::Renew(args) => renew(args),
         StorageCommand::Rotate(args) => rotate::run(args),
@@ -121,18 +139,24 @@ pub fn run(command: &StorageCommand) -> Result<(), Failure> {
             if args.json {
                 return say_json(&all);
             }
-            say_heading(&[("STORAGE", 20), ("DIRECTORY, CEPHFS, CLIENT", 0)]);
+            say_heading(&[("STORAGE", 20), ("DIRECTORY, FILE SYSTEM", 0)]);
             all.iter().for_each(show);
             Ok(())
         }
         StorageCommand::Remove(args) => {
-            let client = AdminClient::of(&args.at)?;
-            let StorageView { name, user, .. } = named(&client, &args.name)?;
-            client.call(PostStorageRemove(&Named { name }))?;
-            say(&format!(
-                "removed {}; delete its key with `ceph auth rm client.{user}`",
-                args.name
-            ));
+            let client = AdminClient::patient(&args.at)?;
+            let StorageView {
+                name, user, device, ..
+            } = named(&client, &args.name)?;
+            let removed = client.call(PostStorageRemove(&Named { name }))?;
+            say(&match device {
+                Some(_) => format!("removed {}; no node has it mounted", args.name),
+                None => format!(
+                    "removed {}; delete its key with `ceph auth rm client.{user}`",
+                    args.name
+                ),
+            });
+            removed.warnings.iter().for_each(|line| warn(line));
             Ok(())
         }
     }
@@ -140,6 +164,12 @@ pub fn run(command: &StorageCommand) -> Result<(), Failure> {
 
 pub(super) fn named(client: &AdminClient, name: &str) -> Result<StorageView, Failure> {
     find(client.call(GetStorage)?, name)
+}
+
+fn of_ceph(client: &AdminClient) -> Result<Vec<StorageView>, Failure> {
+    let mut all = client.call(GetStorage)?;
+    all.retain(|it| it.device.is_none());
+    Ok(all)
 }
 
 fn find(views: Vec<StorageView>, name: &str) -> Result<StorageView, Failure> {
@@ -158,7 +188,7 @@ fn mount_of(args: &AddArgs) -> Result<StorageMount, Failure> {
     let text = |path: &Path| PathBuf::from_iter(path.components()).display().to_string();
     let StorageArgs { name, ceph, .. } = &args.storage;
     let mut mount = StorageMount {
-        cephfs: args.cephfs.clone(),
+        cephfs: args.cephfs.clone().unwrap_or_default(),
         path: text(&args.path),
         mount_point: args
             .mount_point
@@ -195,9 +225,27 @@ fn print_commands<'a>(
     Ok(())
 }
 
-fn renew(RenewArgs { storage, monitors }: &RenewArgs) -> Result<(), Failure> {
+fn renew(args: &RenewArgs) -> Result<(), Failure> {
+    let RenewArgs {
+        storage,
+        monitors,
+        take_over,
+    } = args;
     let client = AdminClient::patient(&storage.look.at)?;
-    let StorageView { name, mount, .. } = named(&client, &storage.name)?;
+    let StorageView {
+        name,
+        mount,
+        device,
+        ..
+    } = named(&client, &storage.name)?;
+    if device.is_some() && monitors.is_none() {
+        let request = DeviceAdd {
+            name,
+            take_over: *take_over,
+            ..DeviceAdd::default()
+        };
+        return show_checked(&storage.look, &device::send(&client, request)?);
+    }
     let Some(monitors) = monitors.clone() else {
         return add_and_show(storage, mount, false);
     };
@@ -261,7 +309,7 @@ impl<'a> Plan<'a> {
         mount
             .check(name)
             .map_err(|wrong| Failure::new(DATA, wrong))?;
-        let all = client.call(GetStorage)?;
+        let all = of_ceph(client)?;
         let old = all.iter().find(|it| it.name.eq_ignore_ascii_case(name));
         let name = old.map_or(name, |old| &old.name).to_owned();
         let old = old.filter(|_| !replaces);
@@ -357,6 +405,9 @@ fn spinner() -> ProgressBar {
 }
 
 pub(super) fn check_mounted(view: &StorageView) -> Result<(), Failure> {
+    if view.device.is_some() {
+        return device::check_roles(view);
+    }
     let failed = view.nodes.iter().find(|(_, state)| {
         !matches!(
             state,
@@ -376,13 +427,19 @@ fn show(view: &StorageView) {
         .as_ref()
         .map(|pool| format!("  pool {pool}"))
         .unwrap_or_default();
+    let of_ceph = || {
+        format!(
+            "{}:{}  {}{pool}",
+            mount.cephfs,
+            mount.path,
+            mount.client.word()
+        )
+    };
+    let source = view.device.as_ref().map_or_else(of_ceph, device::summary);
     say(&format!(
-        "{:<20} {}  {}:{}  {}{pool}",
+        "{:<20} {}  {source}",
         view.name,
-        mount.directory(),
-        mount.cephfs,
-        mount.path,
-        mount.client.word()
+        mount.directory()
     ));
     view.nodes
         .iter()

@@ -7,7 +7,7 @@ use std::{
 };
 
 use admin_api::{
-    routes::{GetStatus, GetStorage, PostStorage},
+    routes::{GetStatus, PostStorage},
     storage::{MountState, StorageView},
 };
 use clap::Args;
@@ -55,7 +55,7 @@ struct Rotated {
 
 pub(super) fn run(args: &RotateArgs) -> Result<(), Failure> {
     let (client, ceph) = (AdminClient::patient(&args.look.at)?, &args.ceph);
-    let (status, before) = (client.call(GetStatus)?, client.call(GetStorage)?);
+    let (status, before) = (client.call(GetStatus)?, super::of_ceph(&client)?);
     if before.is_empty() {
         let message = "there is no managed storage, so there are no keys to rotate";
         return Err(Failure::new(DATA, message));
@@ -78,7 +78,8 @@ pub(super) fn run(args: &RotateArgs) -> Result<(), Failure> {
     }
     let limit = Duration::from_secs(args.wait.into());
     let deadline = Instant::now() + limit;
-    let storages = wait_for_mounts(&client, None, limit, &progress)?;
+    let mut storages = wait_for_mounts(&client, None, limit, &progress)?;
+    storages.retain(|it| it.device.is_none());
     let users = before.iter().flat_map(|it| [&it.user, &it.fence_user]);
     let mut rotated = Rotated {
         storages,

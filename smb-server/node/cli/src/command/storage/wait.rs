@@ -30,11 +30,11 @@ impl Attempt {
         let before = self.failing_since.take();
         match state {
             MountState::Mounting | MountState::Outdated(_) => elapsed < limit,
-            MountState::Failed(_) | MountState::Unknown(_) => {
+            MountState::Failed(_) | MountState::Unknown(_) | MountState::NotReady(_) => {
                 let since = *self.failing_since.insert(before.unwrap_or(elapsed));
                 elapsed < since.min(limit) + FAILURE_MIN
             }
-            MountState::Mounted | MountState::External => false,
+            MountState::Mounted | MountState::External | MountState::Standby => false,
         }
     }
 }
