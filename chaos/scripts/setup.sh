@@ -6,7 +6,7 @@
 # `setup.sh clusterfs`: also GlusterFS, bindfs and the programs that format file systems.
 # `setup.sh linux`: also QEMU, what its guest is made of, and the programs that run there.
 # `setup.sh devices`: what `linux` needs, and the programs of iSCSI, DRBD and the device mapper.
-# `setup.sh machines`: what `clusterfs` and `linux` need, Ceph, the NFS server, and what installs and boots a Debian in a container.
+# `setup.sh machines`: what `clusterfs` and `devices` need, Ceph, the NFS server, and what installs and boots a Debian in a container.
 # Starts and enables no service. Says nothing and changes nothing when all of it is there.
 set -euo pipefail
 # Where bindgen looks for it.
@@ -96,7 +96,7 @@ if [[ ${1:-} =~ ^(linux|devices|machines)$ ]]; then
   command -v git >/dev/null || need+=(git)
   command -v tc >/dev/null || need+=(iproute2)
 fi
-if [ "${1:-}" = devices ]; then
+if [[ ${1:-} =~ ^(devices|machines)$ ]]; then
   command -v iscsistart >/dev/null || need+=(open-iscsi)
   command -v drbdsetup >/dev/null || need+=(drbd-utils)
   command -v dmsetup >/dev/null || need+=(dmsetup)

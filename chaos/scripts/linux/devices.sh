@@ -11,7 +11,7 @@ PATH=$PATH:/usr/sbin:/sbin
 for name; do
   [[ $name =~ ^(lun|drbd)$ ]] || { echo "usage: make devices [ARGS='lun drbd']" >&2; exit 64; }
 done
-image=$(guest_image "${HOLDFAST_LINUX_KERNEL:-}" sd_mod iscsi_tcp iscsi_target_mod target_core_iblock dm-delay drbd)
+image=$(guest_image "${HOLDFAST_LINUX_KERNEL:-}" "${DEVICE_MODULES[@]}")
 log=$(mktemp)
 finish() {
   (($? == 0)) || tail -n 30 "$log" >&2

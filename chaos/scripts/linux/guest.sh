@@ -4,6 +4,8 @@
 # QEMU's options for the machine itself.
 GUEST_MACHINE=(-accel tcg -cpu max -m 1024 -nodefaults -display none -no-reboot -append "console=ttyS0 panic=-1 mitigations=off"
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap)
+# What a failover storage needs, beside the modules of every guest.
+DEVICE_MODULES=(sd_mod iscsi_tcp iscsi_target_mod target_core_iblock dm-delay drbd)
 GUEST_NETWORK=(-nic "tap,ifname=tap1,script=no,downscript=no,model=virtio-net-pci"
   -nic "tap,ifname=tap2,script=no,downscript=no,model=virtio-net-pci")
 

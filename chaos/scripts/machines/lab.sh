@@ -18,6 +18,7 @@
 #   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image   see ceph_guest.sh
 #   check full_pool | layouts | stripes | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
 #   expect-no-direct-writes FILE   the same
+#   fault NAME OWNER RUN | repair | step-times | check local_writes | file_system   failover storage; see device.sh
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   await-finding TEXT       waits until the status has this text
 #   await-blocked N | confirm-dead N   waits until an unfenced node blocks files; confirms its death at another node
@@ -30,7 +31,7 @@
 #   fenced | log N           how often a node was fenced; a node's last log messages
 #   journals | keep-logs DIRECTORY   how many failover journals have begun; copies the nodes' log messages
 #
-# LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel or nfs. HOLDFAST: the program.
+# LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel, nfs, lun or drbd. HOLDFAST: the program.
 # FENCE: the cluster's setting, or `auto` for what `share add` chooses. LEASE_MS: of the nodes.
 # LOG_LINES: how many `log` prints. LAYOUT: if set, the CephFS layout of the share.
 # DEFAULT_OPTIONS: if set, GlusterFS and NFS keep their caches.
@@ -53,6 +54,7 @@ await() { # WHAT COMMAND...
   done
 }
 
+is_device() { [[ $STORAGE == @(lun|drbd) ]]; }
 is_managed() { [[ $STORAGE == ceph-* && -z ${FSTAB:-} ]]; }
 
 case $STORAGE in
@@ -166,6 +168,7 @@ up() {
   for n in 1 2 3; do install_machine "$n"; done
   for n in 1 2 3; do boot "$n" & done
   for n in 1 2 3; do wait -n; done
+  ! is_device || { up_with_device; return; }
   form_cluster
   [ "$FENCE" = auto ] || at 1 "holdfast cluster set fence=$FENCE fence-timeout-ms=$FENCE_TIMEOUT_MS"
   [ -z "${LAYOUT:-}" ] || at 1 "setfattr -n ceph.dir.layout -v '$LAYOUT' $MOUNT/share"
@@ -212,6 +215,7 @@ recover() {
 }
 
 [ -z "${PACKAGE:-}" ] || . "$here/installed.sh"
+! is_device || . "$here/device.sh"
 
 verb=$1
 shift
@@ -249,9 +253,10 @@ case $verb in
   confirm-dead) await "confirmed death" at $(($1 % 3 + 1)) "holdfast node confirm-dead $1 --yes" ;;
   expect-no-direct-writes) [ "$STORAGE" != ceph-fuse ] || expect_no_direct_writes "$1" ;;
   check) "check_$1" ;;
+  fault | repair | step-times) "${verb//-/_}" "$@" ;;
   add-plain-share) add_plain_share "$1" ;;
   all-serve) for n in 1 2 3; do await "service at node $n" serves "$n"; done ;;
-  is-leader) status "$1" | jq ".leader == $1" ;;
+  is-leader) status "$(is_device && echo 3 || echo "$1")" | jq ".leader == $1" ;;
   sessions) for n in 1 2 3; do at "$n" "getfattr --absolute-names --only-values -n ceph.client_id $MOUNT 2>&1; echo"; done ;;
   restart-server) restart_server ;;
   recover) recover "$1" ;;

@@ -5,6 +5,8 @@
 # Python takes many seconds to start under emulation; `ceph` runs niced there, or Raft would starve.
 FENCE_TIMEOUT_MS=180000
 
+GUEST_MODULES=()
+
 is_on() { [ -e "$LAB/m$1/pid" ]; }
 # A frozen guest would never answer.
 answers() { is_on "$1" && [[ $(ps -o stat= -p "$(cat "$LAB/m$1/pid")") != T* ]]; }
@@ -21,8 +23,8 @@ at() {
 }
 
 power_on() {
-  local n=$1 disk=$LAB/m$1 image network link nics=() number=0 configure=
-  image=$(guest_image "${HOLDFAST_LINUX_KERNEL:-}")
+  local n=$1 disk=$LAB/m$1 image network link nics=() drives=() number=0 configure=
+  image=$(guest_image "${HOLDFAST_LINUX_KERNEL:-}" "${GUEST_MODULES[@]}")
   mkdir -p "$disk/etc"
   [ -e "$disk/image" ] || { truncate -s 4G "$disk/image" && mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 "$disk/image"; }
   rm -f "$disk"/serial.{in,out} && mkfifo "$disk"/serial.{in,out}
@@ -33,8 +35,9 @@ power_on() {
     configure+="ip address flush eth$number && ip address add ${NETWORK[$network]}.1$n/24 dev eth$number && ip link set eth$number up && "
     number=$((number + 1))
   done
+  [ ! -e "$disk/device" ] || drives=(-drive "file=$disk/device,format=raw,if=virtio")
   setsid qemu-system-x86_64 "${GUEST_MACHINE[@]}" -kernel "$image/vmlinuz" -initrd "$image/initrd" \
-    -serial "file:$disk/console" -serial "pipe:$disk/serial" -drive "file=$disk/image,format=raw,if=virtio" "${nics[@]}" \
+    -serial "file:$disk/console" -serial "pipe:$disk/serial" -drive "file=$disk/image,format=raw,if=virtio" "${drives[@]}" "${nics[@]}" \
     </dev/null >>"$disk/qemu.log" 2>&1 &
   echo $! >"$disk/pid"
   disown

@@ -12,6 +12,8 @@ machines() {
   fi
   # shellcheck source=/dev/null
   case "${*:2}" in *ceph-kernel* | *nfs* | *guest*) . chaos/scripts/linux/guest.sh && guest_image "${HOLDFAST_LINUX_KERNEL:-}" >/dev/null ;; esac
+  # shellcheck source=/dev/null
+  case "${*:2}" in *"on lun"* | *"on drbd"*) . chaos/scripts/linux/guest.sh && guest_image "${HOLDFAST_LINUX_KERNEL:-}" "${DEVICE_MODULES[@]}" >/dev/null ;; esac
   case "${*:2}" in *--package*) chaos/scripts/machines/debian.sh >/dev/null ;; esac
   "$1" machines "${@:2}"
 }
@@ -50,6 +52,8 @@ each_run() {
   run --on glusterfs --default-options --disks 1
   # The MDS needs seconds to recover the size of so large a file: the first reads after the failover meet the old size.
   run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900 --no-journal
+  run --on lun --disks 4
+  run --on drbd --disks 4
   run --package "$1"
   run --package "$1" --fault life --disks 1
 }
@@ -87,6 +91,11 @@ each_long_run() {
   run --on ceph-kernel --fence ceph
   run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 8192
   run --on ceph-kernel --fence none
+  for on in lun drbd; do
+    run --on $on --disks 4 --runs 10
+    run --on $on --disks 100 --fault power-loss --fault move --runs 3
+    run --on $on --disks 4 --ext4
+  done
   run --on nfs
   run --on nfs --default-options --disks 1
   run --package "$1" --quic

@@ -106,6 +106,18 @@ impl Disk {
         longest.map_or(Duration::ZERO, |(_, ended)| *ended - fault)
     }
 
+    /// Tells whether a comparison and its write have begun after this time, and have ended.
+    pub(super) fn has_worked_since(&self, time: Instant) -> bool {
+        let history = self.history();
+        let mut recent = history.steps.iter().rev().take_while(|it| it.1 > time);
+        recent.any(|(began, _)| *began > time)
+    }
+
+    /// Has it send its next requests now.
+    pub(super) fn wake(&self) {
+        self.wake.notify_waiters();
+    }
+
     fn offset(&self, block: usize) -> u64 {
         if block == APPENDED {
             return self.size;
@@ -285,7 +297,7 @@ impl Disks {
 
     /// Has every disk send its next requests now.
     pub(super) fn wake(&self) {
-        self.all.iter().for_each(|disk| disk.wake.notify_waiters());
+        self.all.iter().for_each(|disk| disk.wake());
     }
 
     /// The writes so far, of all disks.

@@ -35,6 +35,10 @@ pub enum Storage {
     CephKernel,
     /// NFS 4.2, with the kernel's client and server
     Nfs,
+    /// A failover storage on an iSCSI LUN, with two file servers and a voter
+    Lun,
+    /// The same on DRBD
+    Drbd,
 }
 
 impl Storage {
@@ -44,7 +48,12 @@ impl Storage {
 
     /// Tells whether its machines are guests of QEMU.
     pub(super) const fn is_emulated(self) -> bool {
-        matches!(self, Self::CephKernel | Self::Nfs)
+        matches!(self, Self::CephKernel | Self::Nfs) || self.is_device()
+    }
+
+    /// Tells whether it is a failover storage.
+    pub(super) const fn is_device(self) -> bool {
+        matches!(self, Self::Lun | Self::Drbd)
     }
 }
 
@@ -97,13 +106,14 @@ impl Lab {
                     "DEFAULT_OPTIONS",
                     if args.default_options { "1" } else { "" }.into(),
                 ),
+                ("FORMAT", if args.ext4 { "ext4" } else { "xfs" }.into()),
                 ("USER_NAME", USER.into()),
                 ("PASSWORD", PASSWORD.into()),
             ],
             storage: args.on,
             evicts: false,
             has_fence: false,
-            has_one_server: args.default_options,
+            has_one_server: args.default_options || args.on.is_device(),
             has_journals: args.has_journals(),
             disks: args.disks,
             depth: args.depth.into(),
@@ -178,9 +188,12 @@ impl Lab {
 
     /// The options of such a client.
     pub(super) fn mount_options(&self) -> MountOptions {
+        let mut servers = endpoints();
+        // The third machine is the voter.
+        servers.truncate(NODES - usize::from(self.storage.is_device()));
         MountOptions {
             patience: PATIENCE,
-            ..MountOptions::new(endpoints(), "FILES", CA_SHARE, self.identity())
+            ..MountOptions::new(servers, "FILES", CA_SHARE, self.identity())
         }
     }
 

@@ -3,9 +3,11 @@
 //!
 //! `lab` makes the machines and their faults, `run` is one fault under its clients, `bystander` the
 //! client of another node that must not notice, `disk` a virtual disk. `durable` is the case of a
-//! share without `ca`, and `random` makes faults that overlap.
+//! share without `ca`, and `random` makes faults that overlap. `device` has the faults of a
+//! failover storage.
 
 mod bystander;
+mod device;
 mod disk;
 mod durable;
 mod guest;
@@ -96,6 +98,20 @@ pub enum Fault {
     /// The machine loses power, and a file without a journal is in the middle of the MDS's recovery
     /// queue; only if it is named
     RecoveryQueue,
+    /// Failover storage: `storage move`
+    Move,
+    /// Failover storage: its owner is drained
+    Drain,
+    /// Failover storage: its owner's node is stopped in order
+    Stop,
+    /// Failover storage: its file system shuts down
+    IoError,
+    /// Failover storage: `storage move`, while a local program keeps the mount busy
+    BusyMount,
+    /// Failover storage: the standby loses power
+    StandbyLoss,
+    /// Failover storage: one of five pairs of faults, by the number of the run
+    SecondFault,
 }
 
 impl Fault {
@@ -122,12 +138,30 @@ impl Fault {
             )
     }
 
+    /// Tells whether only a failover storage can have it.
+    const fn needs_device(self) -> bool {
+        matches!(
+            self,
+            Self::Move
+                | Self::Drain
+                | Self::Stop
+                | Self::IoError
+                | Self::BusyMount
+                | Self::StandbyLoss
+                | Self::SecondFault
+        )
+    }
+
     /// Tells whether this lab can make it.
     fn is_possible(self, args: &MachinesArgs) -> bool {
         match self {
-            Self::Crash | Self::PowerLoss | Self::Freeze | Self::Switch | Self::ServerRestart => {
-                true
-            }
+            Self::Crash | Self::PowerLoss | Self::Freeze => true,
+            _ if self.needs_device() => args.on.is_device(),
+            _ if args.on.is_device() => matches!(
+                self,
+                Self::StorageNetwork | Self::RaftNetwork | Self::LateReturn
+            ),
+            Self::Switch | Self::ServerRestart => true,
             Self::TwoNodes => !args.default_options,
             Self::Guest | Self::RecoveryQueue | Self::Life => false,
             Self::Journal | Self::SitePowerLoss | Self::MdsMachine | Self::Rotation => {
@@ -177,6 +211,9 @@ pub struct MachinesArgs {
     /// GlusterFS or NFS keeps its default options, so one node serves the share
     #[arg(long, conflicts_with = "package")]
     pub default_options: bool,
+    /// The failover storage has ext4, not XFS
+    #[arg(long)]
+    pub ext4: bool,
     /// The share has failover-journal=off
     #[arg(long)]
     pub no_journal: bool,
@@ -349,6 +386,10 @@ pub async fn machines(
         args.random.is_none() || args.on.is_ceph(),
         "--random makes the faults of Ceph: choose ceph-fuse or ceph-kernel"
     );
+    anyhow::ensure!(
+        args.on.is_device() || args.fault.iter().all(|it| !it.needs_device()),
+        "this fault needs a failover storage: choose lun or drbd"
+    );
     let lab = Lab::start(args, directory).await?;
     if let Some(command) = &args.exec {
         return lab.exec(command).await;
@@ -373,6 +414,13 @@ pub async fn machines(
     if faults.is_empty() {
         faults = Fault::value_variants().to_vec();
         faults.retain(|fault| fault.is_possible(args));
+    }
+    if args.on.is_device() {
+        let rows = device::run(&lab, args, &faults).await;
+        keep_logs(&lab, args).await?;
+        let rows = rows?;
+        rows.iter().for_each(&mut tell);
+        return Ok(rows.iter().all(|row| row.failures.is_empty()));
     }
     let mut is_good = true;
     for fault in faults {
