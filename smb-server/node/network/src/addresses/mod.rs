@@ -289,6 +289,10 @@ impl<I: Interfaces> Follower<I> {
             }
         } else {
             self.remove(address).await;
+            // A refusal that is no longer tried again says nothing about a later time.
+            if hindrance.is_none() {
+                self.refused.remove(&address);
+            }
         }
         let known = record.findings.get(&own).filter(|f| f.incarnation == by);
         if known.is_none_or(|known| known.hindrance != hindrance) {
