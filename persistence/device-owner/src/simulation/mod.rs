@@ -113,7 +113,9 @@ impl World {
     }
 
     fn send(&mut self, message: Message) {
-        let is_troubled = self.has_faults() && self.random.one_in(8);
+        // This one does harm only if a second loss of the link overtakes it, which is rare.
+        let is_in_sync = matches!(message, Message::Command(Command::InSync(..), ..));
+        let is_troubled = self.has_faults() && self.random.one_in(if is_in_sync { 1 } else { 8 });
         if !is_troubled || self.random.one_in(2) {
             let delay = self.random.below(if is_troubled { FAULT_MAX } else { 8 });
             self.messages.push((self.now + delay, message));
