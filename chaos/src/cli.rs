@@ -355,6 +355,10 @@ pub struct BenchArgs {
     /// Put the shares of the sections rows, files, disks and jobs below this directory
     #[arg(long, value_name = "DIR")]
     pub shares_on: Option<PathBuf>,
+    /// Put the shares of the sections rows, files and disks on a failover storage, with XFS on a loop
+    /// device; as root
+    #[arg(long, conflicts_with = "against")]
+    pub failover_storage: bool,
     /// The admin socket of the Ceph MDS behind it, to count the requests of the section jobs
     #[arg(long, value_name = "PATH", requires = "shares_on")]
     pub mds_socket: Option<PathBuf>,

@@ -236,6 +236,7 @@ async fn run_bench(args: BenchArgs) -> anyhow::Result<bool> {
         scale,
         against: args.against,
         shares_on: args.shares_on,
+        failover_storage: args.failover_storage,
         mds_socket: args.mds_socket,
         ceph_user: args.ceph_user,
         delay: (args.delay_on).zip(args.delay_ms.map(std::time::Duration::from_millis)),

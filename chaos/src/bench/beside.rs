@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use super::device::{self, Device};
 use super::opens::target;
 use super::smbd::{Smbd, make_public};
 use super::{BenchOptions, Section, Target};
@@ -30,6 +31,19 @@ impl ShareRoots {
         self.of(server).join(share)
     }
 
+    /// Moves the empty shares of our cluster to a failover storage, if the options ask for that.
+    pub(super) async fn move_to_device(
+        &self,
+        options: &BenchOptions,
+        cluster: &Cluster,
+    ) -> anyhow::Result<Option<Device>> {
+        if !options.failover_storage {
+            return Ok(None);
+        }
+        let device = device::move_to(cluster, self.0.path(), &self.of("ours")).await?;
+        Ok(Some(device))
+    }
+
     /// Makes the shares of a cluster.
     pub(super) fn storage(&self, server: &str) -> anyhow::Result<Storage> {
         for share in [CA_SHARE, PLAIN_SHARE] {
@@ -48,7 +62,8 @@ pub(super) struct Servers {
     pub(super) targets: Vec<(Target, PathBuf)>,
     /// Of this build, and of another one.
     clusters: Vec<Cluster>,
-    _peers: Vec<Smbd>,
+    peers: Vec<Smbd>,
+    _device: Option<Device>,
     _dir: tempfile::TempDir,
     roots: ShareRoots,
 }
@@ -74,6 +89,7 @@ impl Servers {
             ));
             clusters.push(cluster);
         }
+        let device = roots.move_to_device(options, &clusters[0]).await?;
         let dir = tempfile::tempdir()?;
         for (name, settings) in [("smbd", ""), ("smbd synchronous", SYNCHRONOUS)] {
             match Smbd::sharing(roots.share(name, "share"), dir.path(), name, settings).await {
@@ -87,7 +103,8 @@ impl Servers {
         Ok(Self {
             targets,
             clusters,
-            _peers: peers,
+            peers,
+            _device: device,
             _dir: dir,
             roots,
         })
@@ -112,6 +129,8 @@ impl Servers {
 
     /// Ends them.
     pub(super) async fn stop(self) -> anyhow::Result<()> {
+        // They would keep a failover storage from being unmounted.
+        drop(self.peers);
         for cluster in self.clusters {
             cluster.stop().await?;
         }

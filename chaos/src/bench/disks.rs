@@ -164,6 +164,8 @@ pub(super) async fn disks(options: &BenchOptions) -> anyhow::Result<bool> {
         storage: Some(roots.storage("ours")?),
         ..options.cluster.clone()
     };
+    let cluster = Cluster::start_signing(&own).await?;
+    let _device = roots.move_to_device(options, &cluster).await?;
     let directory = roots.share("ours", CA_SHARE);
     make_files(&directory)?;
     let mut rows = rows();
@@ -171,7 +173,6 @@ pub(super) async fn disks(options: &BenchOptions) -> anyhow::Result<bool> {
     if (rows.iter().flat_map(|row| &row.jobs)).any(|job| job.kind == Kind::Trim) {
         make_trimmed(&directory)?;
     }
-    let cluster = Cluster::start_signing(&own).await?;
     let mut servers = vec![Server {
         target: target(&cluster, 0),
         pid: cluster.nodes[0].pid,

@@ -5,6 +5,7 @@
 mod beside;
 mod breadth;
 mod cost;
+mod device;
 mod disks;
 mod everyday;
 mod files;
@@ -163,6 +164,8 @@ pub struct BenchOptions {
     pub against: Option<PathBuf>,
     /// Where the shares are that are measured beside smbd; None: in a temporary directory.
     pub shares_on: Option<PathBuf>,
+    /// The shares of the sections rows, files and disks are on a failover storage.
+    pub failover_storage: bool,
     /// The admin socket of the Ceph MDS behind them.
     pub mds_socket: Option<PathBuf>,
     /// The Ceph user for smbd with libcephfs, if `shares_on` is the root of a CephFS.
