@@ -11,4 +11,7 @@ if [[ ${1:-} =~ ^(disks|jobs|clients|breadth|accounts)$ ]]; then
   chaos/scripts/setup.sh machines && exec "chaos/scripts/$1.sh" "$chaos" "${@:2}"
   exit
 fi
+if [[ " $* " == *" --failover-storage "* ]]; then
+  exec chaos/scripts/with-unused-fence.sh "$chaos" bench "$@"
+fi
 exec "$chaos" bench "$@"

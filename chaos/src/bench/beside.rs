@@ -20,7 +20,7 @@ pub(super) struct ShareRoots(tempfile::TempDir);
 impl ShareRoots {
     pub(super) fn new(options: &BenchOptions) -> anyhow::Result<Self> {
         let place = options.shares_on.clone().unwrap_or_else(std::env::temp_dir);
-        Ok(Self(tempfile::tempdir_in(place)?))
+        Ok(Self(tempfile::TempDir::with_prefix_in("shares-", place)?))
     }
 
     fn of(&self, server: &str) -> PathBuf {
