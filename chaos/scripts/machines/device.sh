@@ -109,7 +109,8 @@ sole_server() { owner >"$LAB/server"; }
 is_mounted() { [ "$(storage_states | cut -d" " -f"$1")" = mounted ]; }
 has_mount() { at "$1" "grep -q ' $MOUNT ' /proc/mounts" 2>/dev/null; }
 restart_if_dead() { runs "$1" || at "$1" "$LAB/start-node"; }
-stop_node() { at "$1" 'pid=$(cat /run/holdfast.pid); kill $pid; while [ -e /proc/$pid/exe ]; do sleep 0.1; done'; }
+has_ended() { ! runs "$1"; }
+stop_node() { at "$1" 'kill $(cat /run/holdfast.pid)' && await "end of the node" has_ended "$1"; }
 pause_ms() { sleep "$(($1 / 1000)).$(printf %03d $(($1 % 1000)))"; }
 
 # `fault NAME OWNER RUN` returns when the clients can go on without a repair.
@@ -137,7 +138,7 @@ fault() {
 second_fault_at() {
   local owner=$1 standby=$2 delay=$((LEASE_MS + $3 * 370 % 3000))
   case $(($3 % 5)) in
-    0) crash "$owner" && pause_ms $delay && crash "$standby" && sleep 1 && restart_if_dead "$standby" ;;
+    0) crash "$owner" && pause_ms $delay && crash "$standby" && await "end of the node" has_ended "$standby" && restart_if_dead "$standby" ;;
     1) unplug "$owner" && freeze "$owner" && pause_ms $delay && thaw "$owner" && plug "$owner" ;;
     2)
       crash "$owner" && pause_ms $delay && unplug "$standby" && freeze "$standby" && restart_if_dead "$owner"
@@ -161,7 +162,7 @@ outdate_and_crash() {
 # A node ends if emulation delays its start too long. systemd would start it again.
 has_recovered() {
   has_standby && return
-  sleep 1 && restart_if_dead 1 && restart_if_dead 2 && false
+  restart_if_dead 1 && restart_if_dead 2 && false
 }
 
 # Ends every fault as the hardware or systemd would, and waits until there is a standby again.
