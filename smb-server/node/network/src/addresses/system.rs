@@ -41,6 +41,8 @@ use crate::smb_listeners::SmbListeners;
 const FILE: &str = "public-addresses";
 /// Longest wait for the process beside this one.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// Longest wait for its start. A busy machine would never get an address if each start began anew.
+const START_MAX: Duration = Duration::from_secs(30);
 /// Pause before a process that did not start is started again.
 const START_PAUSE: Duration = Duration::from_secs(1);
 /// How old a list of the interfaces may be.
@@ -136,7 +138,7 @@ impl Keeper {
             output: BufReader::new(output),
             began: Instant::now(),
         };
-        let Reply::Done { now_ms, .. } = keeper.ask(&Request::Time).await? else {
+        let Reply::Done { now_ms, .. } = keeper.ask(&Request::Time, START_MAX).await? else {
             return Err(io::Error::other("it does not report its clock"));
         };
         // A moment later than it was, so that no address stays longer than the lease.
@@ -144,7 +146,7 @@ impl Keeper {
         Ok(keeper)
     }
 
-    async fn ask(&mut self, request: &Request) -> io::Result<Reply> {
+    async fn ask(&mut self, request: &Request, limit: Duration) -> io::Result<Reply> {
         let mut line = serde_json::to_vec(request)?;
         line.push(b'\n');
         let asked = async {
@@ -155,7 +157,7 @@ impl Keeper {
             }
             Ok(serde_json::from_str(&answer)?)
         };
-        timeout(ANSWER_MAX, asked).await?
+        timeout(limit, asked).await?
     }
 
     fn ms(&self, until: Instant) -> u64 {
@@ -222,7 +224,7 @@ impl System {
         };
         let keeper = self.keeper.insert(keeper);
         let request = request(keeper);
-        keeper.ask(&request).await
+        keeper.ask(&request, ANSWER_MAX).await
     }
 
     /// Ends the keeper, and returns when a new one has removed its addresses. Until then this node
