@@ -111,7 +111,9 @@ pub enum InvalidMount {
     #[error("{0:?} is not a valid name: use up to 128 letters, digits, and - _ .")]
     Name(String),
     /// This path is invalid.
-    #[error("{0:?} is not a valid directory: use an absolute path of letters, digits, and - _ .")]
+    #[error(
+        "{0:?} is not a valid directory: use an absolute path of letters, digits, and - _ . in which no name begins with - or ."
+    )]
     Directory(String),
     /// This mount option is invalid, or unsafe.
     #[error("the mount option {0:?} is not allowed: see docs/operations/failover-storage.md")]
