@@ -73,6 +73,13 @@ impl Disk {
         Ok(rustix::fs::open(&self.path, flags | OFlags::CLOEXEC, Mode::empty())?.into())
     }
 
+    /// Waits until no first block is being read. None is until the result is dropped.
+    pub(super) fn lock(&self) -> Result<File, DeviceError> {
+        let file = (self.open(OFlags::RDONLY)).map_err(failed("open", &self.path))?;
+        file.lock().map_err(failed("lock", &self.path))?;
+        Ok(file)
+    }
+
     /// Tells whether a mount in any namespace, or a program, has claimed it. The kernel checks that
     /// before it asks the driver, which refuses a lost disk and a secondary of DRBD.
     pub(super) fn is_in_use(&self) -> Result<bool, DeviceError> {
@@ -104,6 +111,7 @@ impl Disk {
 
     fn first_block(&self, flags: OFlags) -> Result<(File, Block), DeviceError> {
         let file = (self.open(flags | OFlags::DIRECT)).map_err(failed("open", &self.path))?;
+        file.lock_shared().map_err(failed("lock", &self.path))?;
         let mut block = Block([0; BLOCK_BYTES]);
         let read = file.read_exact_at(&mut block.0, 0);
         read.map_err(failed("read", &self.path))?;
@@ -179,6 +187,21 @@ fn file_system_in(block: &[u8; BLOCK_BYTES]) -> Option<DeviceFileSystem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_read_and_the_lock_of_a_preemption_exclude_each_other() {
+        let image = tempfile::NamedTempFile::new().unwrap();
+        image.as_file().set_len(BLOCK_BYTES as u64).unwrap();
+        let disk = Disk {
+            path: image.path().to_owned(),
+            numbers: (0, 0),
+        };
+        let read = disk.first_block(OFlags::RDONLY).unwrap();
+        assert!(image.as_file().try_lock().is_err());
+        drop(read);
+        let _lock = disk.lock().unwrap();
+        assert!(image.as_file().try_lock_shared().is_err());
+    }
 
     #[test]
     fn a_lun_is_found_under_any_name_and_by_its_multipath_device() {

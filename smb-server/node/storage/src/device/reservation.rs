@@ -34,7 +34,10 @@ pub(super) fn reserve(disk: &Disk, key: u64) -> Result<(), DeviceError> {
     call(disk, 201, &OneKey(key, WRITE_EXCLUSIVE_REGISTRANTS_ONLY, 0))
 }
 
+/// Linux's iSCSI target also aborts a read of the machine that preempts, and then never answers again.
+/// The lock of the device excludes the reads of this node, and those of udev.
 pub(super) fn preempt_and_abort(disk: &Disk, key: u64, victim: u64) -> Result<(), DeviceError> {
+    let _no_reads = disk.lock()?;
     let keys = TwoKeys(key, victim, WRITE_EXCLUSIVE_REGISTRANTS_ONLY, 0);
     call(disk, 204, &keys)
 }
