@@ -217,7 +217,7 @@ impl Keeper {
         if failure.is_some() || matches!(step, Some(Step::Connect { .. })) {
             self.step.pause(STEP_PAUSE);
         }
-        self.backoff.note(failure.as_deref());
+        self.backoff.note(step, failure.as_deref());
         (self.failure, self.probes.mount) = (failure, Some(mount));
         self.agent.finish(&self.storage.ownership, outcome);
     }

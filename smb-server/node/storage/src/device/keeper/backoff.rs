@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use device_owner::Grant;
+use device_owner::{Grant, Step};
 
 /// The pause doubles from the first to the longest one.
 const FIRST: Duration = Duration::from_secs(1);
@@ -21,9 +21,10 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    /// A step has ended.
-    pub(super) fn note(&mut self, failure: Option<&str>) {
-        self.failure = failure.map(str::to_owned).or(self.failure.take());
+    /// A step has ended. What has failed before a mount is no reason to give that mount up.
+    pub(super) fn note(&mut self, step: Option<Step>, failure: Option<&str>) {
+        let earlier = self.failure.take().filter(|_| step != Some(Step::Mount));
+        self.failure = failure.map(str::to_owned).or(earlier);
     }
 
     /// The node gives a grant back. `is_asked`: not because of a failure.
