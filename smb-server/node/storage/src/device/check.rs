@@ -22,12 +22,14 @@ pub(super) const ACTION_MAX: Duration = Duration::from_secs(150);
 /// The exit code of `blkid` for a device without a signature.
 const BLKID_NOTHING: i32 = 2;
 
-/// Asks a node what it sees of a device. It starts a DRBD resource, and changes nothing else.
+/// Asks a node what it sees of a device. It starts a DRBD resource.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct InspectDevice {
     pub(super) source: DeviceSource,
     /// The mount point of a new storage. It must be free, and so must the device.
     pub(super) new_mount_point: Option<String>,
+    /// The device is to be formatted, so a blank disk of DRBD gets its metadata.
+    pub(super) formats: bool,
 }
 
 /// What a node sees of a device.
@@ -95,9 +97,7 @@ impl InspectDevice {
             if !has_resource(name)? {
                 return Ok(None);
             }
-            if !locator.drbd_state()?.is_up {
-                locator.drbdadm(&scratch()?, &["up"])?;
-            }
+            self.start_drbd(&locator)?;
             locator.check_drbd_settings()?;
             drbd = Some(locator.drbd_state()?);
         }
@@ -116,6 +116,22 @@ impl InspectDevice {
                 .filter(|it| !it.is_in_sync() && !it.is_new)
                 .map(|it| it.text),
         }))
+    }
+
+    fn start_drbd(&self, locator: &Locator) -> Result<(), DeviceError> {
+        let (state, output) = (locator.drbd_state()?, scratch()?);
+        // The keeper of a recorded storage attaches its disk, and may have detached it on purpose.
+        let is_new = self.new_mount_point.is_some();
+        if state.is_up && !(is_new && state.status.disk == DrbdDisk::Diskless) {
+            return Ok(());
+        }
+        if is_new && self.formats {
+            expect_blank(&locator.find()?.disk, &output)?;
+            // Without a terminal it keeps metadata that is there, and fails.
+            _ = locator.drbdadm(&output, &["create-md"]);
+        }
+        // Unlike `up`, this completes a start that has failed.
+        locator.drbdadm(&output, &["adjust"])
     }
 }
 

@@ -193,6 +193,7 @@ pub async fn accept_data_loss(store: &Store, name: &str, to: NodeId) -> Result<(
     let call = InspectDevice {
         source: storage.config.source.clone(),
         new_mount_point: None,
+        formats: false,
     };
     let inspected = operation.ask(to, &call, INSPECT_MAX).await?;
     let Some(inspected) = inspected.filter(|it| it.is_whole) else {

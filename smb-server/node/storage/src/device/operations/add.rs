@@ -75,6 +75,7 @@ pub async fn add(
     let call = InspectDevice {
         source: source.clone(),
         new_mount_point: old.is_none().then(|| request.mount_point_or_default()),
+        formats: request.format.is_some(),
     };
     let seen = operation.inspect(&servers, &call).await?;
     let (file_system, formats) = file_system_of(request, &seen, old.as_ref())?;
