@@ -1,10 +1,13 @@
 # Sourced: a Linux machine under QEMU, with Debian's kernel and this machine's programs (read-only).
 # It has an interface at each of tap1 and tap2, and runs the lines that `guest` gives it.
 
+# With `system=DEVICE` as well, the guest boots the Debian on that device.
+GUEST_KERNEL_OPTIONS='console=ttyS0 panic=-1 mitigations=off'
 # QEMU's options for the machine itself.
-GUEST_MACHINE=(-accel tcg -cpu max -m 1024 -nodefaults -display none -no-reboot -append "console=ttyS0 panic=-1 mitigations=off"
+GUEST_MACHINE=(-accel tcg -cpu max -m 1024 -nodefaults -display none -no-reboot -append "$GUEST_KERNEL_OPTIONS"
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap)
-# What a failover storage needs, beside the modules of every guest.
+# Beside the modules of every guest: those of network file systems, or those of a failover storage.
+CLIENT_MODULES=(aesni-intel cmac ccm gcm ctr ecb ghash sha512 md4 nls_utf8 cifs nbd cbc ceph nfsv4 nfsd)
 DEVICE_MODULES=(sd_mod iscsi_tcp iscsi_target_mod target_core_iblock dm-delay drbd)
 GUEST_NETWORK=(-nic "tap,ifname=tap1,script=no,downscript=no,model=virtio-net-pci"
   -nic "tap,ifname=tap2,script=no,downscript=no,model=virtio-net-pci")
@@ -23,9 +26,10 @@ cifs_with_witness() {
 
 # Prints the folder with `vmlinuz` and `initrd`, which are made once: of the kernel that a package depends on, or with `sid`
 # of Debian sid's. With `sid-witness`, its SMB client is compiled again with the mount option `witness`, which Debian leaves out.
-# Further arguments name more modules to load.
+# Further arguments name the modules to load instead of CLIENT_MODULES.
 guest_image() {
-  local package=${1:-linux-image-amd64} out work version vmlinuz module name
+  local package=${1:-linux-image-amd64} out work version vmlinuz module name modules=("${@:2}")
+  (($# > 1)) || modules=("${CLIENT_MODULES[@]}")
   out=$CARGO_TARGET_DIR/linux-$(cat "${BASH_SOURCE[0]}" - <<<"$package ${*:2}" | sha256sum | cut -c1-12)
   [ -f "$out/initrd" ] && { echo "$out"; return; }
   work=$(mktemp -d)
@@ -46,8 +50,7 @@ guest_image() {
   depmod -b "$work/kernel" "$version"
   mkdir -p "$out" "$work"/root/{bin,dev,host,modules}
   cp "$(command -v busybox)" "$work/root/bin/"
-  for name in virtio_pci virtio_net 9pnet_virtio 9p aesni-intel cmac ccm gcm ctr ecb ghash sha512 md4 nls_utf8 cifs \
-    crc32c nbd loop quota_v2 ext4 xfs virtio_blk overlay cbc ceph nfsv4 nfsd "${@:2}"; do
+  for name in virtio_pci virtio_net 9pnet_virtio 9p crc32c loop quota_v2 ext4 xfs virtio_blk overlay "${modules[@]}"; do
     modprobe -d "$work/kernel" -S "$version" --show-depends "$name" 2>/dev/null || true
   done | awk '$1 == "insmod" && !seen[$2]++ {print $2}' | while read -r module; do
     name=$(basename "$module" .xz)
@@ -59,6 +62,13 @@ guest_image() {
 /bin/busybox --install /bin
 mount -t devtmpfs dev /dev
 for module in $(cat /order); do insmod "$module"; done
+if [ -n "$system" ]; then
+  mount -t ext4 "$system" /host
+  # As after any boot, DRBD is not loaded yet.
+  modules=/host/usr/lib/modules/$(uname -r)
+  rmmod drbd; mkdir -p "$modules"; cp /modules/drbd.ko "$modules"; chroot /host /usr/sbin/depmod; sync
+  exec switch_root /host /sbin/init
+fi
 mount -t 9p -o ro,trans=virtio,cache=loose,msize=262144 host /host
 mount -t proc proc /host/proc; mount -t devtmpfs dev /host/dev; mount -t sysfs sys /host/sys
 mount -t tmpfs run /host/run; mount -t tmpfs tmp /host/var/tmp

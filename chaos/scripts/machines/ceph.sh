@@ -8,8 +8,6 @@ daemon() { # NAME PROGRAM ARGUMENTS...
   echo $! >"$C/run/$1.pid"
   disown
 }
-# The Nth block of commands in a page of the manual: N [PAGE]
-page_commands() { awk -v n="$1" '/^ *```/ {fences++; next} fences == 2 * n - 1 {sub(/^ +/, ""); print}' "$here/../../../docs/operations/${2:-cephfs-setup}.md"; }
 # From the daemons' logs, which costs no start of Python: when the last MDS became active, in seconds since 1970, and its name.
 last_active_mds() {
   local name time

@@ -4,19 +4,29 @@
 # It has another name and number on each server. FORMAT: xfs or ext4.
 
 # The voter needs no kernel of its own, and answers much faster without emulation.
-. "$here/namespace.sh"
-for name in at power_on; do eval "voter_$(declare -f $name)"; done
+for name in at power_on install_machine boot plug; do eval "voter_$(declare -f $name)"; done
 . "$here/qemu.sh"
 for name in at power_on; do
   eval "guest_$(declare -f $name)"
-  eval "$name() { if [ \"\$1\" = 3 ]; then voter_$name \"\$@\"; else guest_$name \"\$@\"; fi; }"
+  eval "$name() { if [[ \$1 == 3 || \$STORAGE == loop ]]; then voter_$name \"\$@\"; else guest_$name \"\$@\"; fi; }"
 done
 
 GUEST_MODULES=("${DEVICE_MODULES[@]}")
+# Emulation is faster without AVX, SMAP and a fifth level of page tables.
+GUEST_MACHINE+=(-cpu Westmere)
 IQN=iqn.2027-01.invalid.holdfast
 FLOATING_IP=${NETWORK[clients]}.100
 
 add_disk() { mkdir -p "$LAB/m$1" && truncate -s 2G "$LAB/m$1/device"; }
+
+# Prints the target's commands for a LUN: DISK NUMBER SERVER...
+export_lun() {
+  echo "group=\$PWD/iscsi/$IQN/tpgt_1; store=\$PWD/core/iblock_0/$1; lun=\$group/lun/lun_$2
+    mkdir -p \$store; echo udev_path=/dev/$1 >\$store/control; echo 1 >\$store/enable
+    cat /proc/sys/kernel/random/uuid >\$store/wwn/vpd_unit_serial
+    mkdir -p \$lun; ln -s \$store \$lun/lun
+    for n in ${*:3}; do mkdir -p \$group/acls/$IQN:\$n/lun_$2; ln -s \$lun \$group/acls/$IQN:\$n/lun_$2/lun; done"
+}
 
 start_server() {
   if [ "$STORAGE" = drbd ]; then
@@ -28,27 +38,24 @@ start_server() {
   at 4 "set -e; mount -t configfs configfs /sys/kernel/config; cd /sys/kernel/config/target
     mkdir -p /var/lib/target/pr; echo /var/lib/target >dbroot
     truncate -s 8M /var/tmp/other; losetup /dev/loop0 /var/tmp/other
-    group=\$PWD/iscsi/$IQN/tpgt_1; number=0
-    for disk in loop0 vdb; do
-      store=\$PWD/core/iblock_0/\$disk
-      mkdir -p \$store; echo udev_path=/dev/\$disk >\$store/control; echo 1 >\$store/enable
-      cat /proc/sys/kernel/random/uuid >\$store/wwn/vpd_unit_serial
-      mkdir -p \$group/lun/lun_\$number; ln -s \$store \$group/lun/lun_\$number/lun; number=1
-    done
-    for acl in 1/lun_1 2/lun_0 2/lun_1; do
-      mkdir -p \$group/acls/$IQN:\$acl; ln -s \$group/lun/\${acl#*/} \$group/acls/$IQN:\$acl/lun
-    done
+    $(export_lun loop0 0 2)
+    $(export_lun vdb 1 1 2)
     mkdir \$group/np/${NETWORK[storage]}.14:3260; echo 0 >\$group/attrib/authentication; echo 1 >\$group/enable"
 }
 
 # The resource file is the manual's.
-install_client() { # N ETC
-  [ "$1" != 3 ] || sed -i '1i voter_only = true' "$2/holdfast/holdfast.toml"
+configure_device() { # N ETC
   mkdir -p "$2"/{iscsi,drbd.d}
   echo "InitiatorName=$IQN:$1" >"$2/iscsi/initiatorname.iscsi"
+  page_commands 1 failover-storage |
+    sed "s|/dev/sdb|/dev/vdb|; s|10\.0\.1\.|${NETWORK[storage]}.1|; /on fs2/s|drbd0|drbd7|" >"$2/drbd.d/vms.res"
+}
+
+install_client() { # N ETC
+  [ "$1" != 3 ] || sed -i '1i voter_only = true' "$2/holdfast/holdfast.toml"
+  configure_device "$@"
   echo 'global { usage-count no; }' >"$2/drbd.d/global_common.conf"
-  sed -n '/^resource vms {/,/^}/p' "$here/../../../docs/operations/failover-storage.md" |
-    sed "s|/usr/bin/|/run/bin/|; s|/dev/sdb|/dev/vdb|; s|10\.0\.1\.|${NETWORK[storage]}.1|; /on fs2/s|drbd0|drbd7|" >"$2/drbd.d/vms.res"
+  sed -i 's|/usr/bin/|/run/bin/|' "$2/drbd.d/vms.res"
 }
 
 # Each server appends to one file beside its node, whenever it has a mount, and notes what was acknowledged.
@@ -79,8 +86,10 @@ boot() {
 
 has_nodes() { status 3 | jq -en "input | [.nodes[] | select(.state == \"up\")] | length == $1"; }
 
+device_option() { if [ "$STORAGE" = lun ]; then echo --device /dev/sda; else echo --drbd vms; fi; }
+
 up_with_device() {
-  local n token source='--device /dev/sda'
+  local token
   write_starter
   at 1 "echo '$PASSWORD' | holdfast init --net-name FILES --user '$USER_NAME' --password-stdin && $LAB/start-node"
   await "first node" serves 1
@@ -89,11 +98,13 @@ up_with_device() {
   token=$(at 1 "holdfast token")
   at 3 "echo $token | holdfast join --token-stdin && $LAB/start-node"
   await "three nodes" has_nodes 3
-  if [ "$STORAGE" = drbd ]; then
-    source='--drbd vms'
-    for n in 1 2; do at "$n" "drbdadm create-md vms"; done
-  fi
-  at 1 "holdfast storage add vms $source --format $FORMAT --mount-point $MOUNT --floating-ip $FLOATING_IP/24"
+  [ "$STORAGE" != loop ] || at 1 "holdfast cluster set fence=unused"
+  at 1 "holdfast storage add vms $(device_option) --format $FORMAT --mount-point $MOUNT --floating-ip $FLOATING_IP/24"
+  add_share
+}
+
+add_share() {
+  local n
   n=$(owner)
   at "$n" "mkdir -m 777 $MOUNT/share && touch $MOUNT/local-writes"
   at "$n" "holdfast share add share=$MOUNT/share,ca"
@@ -111,6 +122,7 @@ has_mount() { at "$1" "grep -q ' $MOUNT ' /proc/mounts" 2>/dev/null; }
 restart_if_dead() { runs "$1" || at "$1" "$LAB/start-node"; }
 has_ended() { ! runs "$1"; }
 stop_node() { at "$1" 'kill $(cat /run/holdfast.pid)' && await "end of the node" has_ended "$1"; }
+shut_down() { stop_node "$1"; }
 pause_ms() { sleep "$(($1 / 1000)).$(printf %03d $(($1 % 1000)))"; }
 
 # `fault NAME OWNER RUN` returns when the clients can go on without a repair.
@@ -125,9 +137,9 @@ fault() {
     late-return) disconnect storage "$owner" && sleep 0.5 && unplug "$owner" ;;
     move) at 3 "holdfast storage move vms" ;;
     drain) at 3 "holdfast node drain $owner" && await "takeover" is_mounted "$standby" && at 3 "holdfast node undrain $owner" ;;
-    stop) stop_node "$owner" ;;
+    stop) shut_down "$owner" ;;
     io-error) at "$owner" "xfs_io -f -x -c shutdown $MOUNT/local-writes || xfs_io -F -x -c shutdown $MOUNT" ;;
-    busy-mount) at "$owner" "cd $MOUNT && setsid -f sleep 3600 </dev/null >/dev/null 2>&1" && at 3 "holdfast storage move vms" ;;
+    busy-mount) at "$owner" "cd $MOUNT && { sleep 3600 >/dev/null 2>&1 & echo \$! >/run/busy; }" && at 3 "holdfast storage move vms" ;;
     standby-loss) unplug "$standby" && power_off "$standby" ;;
     second-fault) second_fault_at "$owner" "$standby" "$3" ;;
     *) echo "lab: a failover storage has no fault $1" >&2 && return 64 ;;
@@ -171,7 +183,7 @@ repair() {
   for n in 1 2; do ! is_on "$n" || answers "$n" || thaw "$n"; done
   plug 1 2 3
   for n in 1 2 3; do start "$n"; done
-  for n in 1 2; do at "$n" "pkill -xf 'sleep 3600' || true"; done
+  for n in 1 2; do at "$n" '[ ! -e /run/busy ] || { read pid </run/busy && kill $pid && rm /run/busy; }'; done
   await "standby" has_recovered
   n=$(owner)
   ! has_mount $((3 - n)) || { echo "lab: the standby has a mount" >&2; return 1; }
@@ -207,3 +219,7 @@ step_times() {
     sed -nE '/step of a failover storage done/s/.*step[=:]([A-Za-z]+).*took_ms[=:]([0-9]+).*/\1 \2/p' | sort -k1,1 -k2n |
     awk '{ times[$1, ++count[$1]] = $2 } END { for (step in count) print step, times[step, int((count[step] + 1) / 2)] " ms" }' | sort | paste -sd,
 }
+
+. "$here/device_life.sh"
+[ "$STORAGE" != loop ] || . "$here/device_loop.sh"
+[ -z "${PACKAGE:-}" ] || . "$here/device_installed.sh"

@@ -57,19 +57,22 @@ boot() {
   await "network of machine $1" at "$1" "ip route | grep -q default"
 }
 
-# Runs a command at a terminal of machine N, and answers its questions: N COMMAND QUESTION ANSWER...
-answer() {
-  local n=$1 command=$2
-  shift 2
-  expect -f - "$here/lab.sh" "$n" "$command" "$@" <<'END' | stdbuf -o0 tr -d '\r'
-set timeout 120
-spawn -noecho [lindex $argv 0] at [lindex $argv 1] [lindex $argv 2]
-foreach {question answer} [lrange $argv 3 end] {
+# Prints a script for expect: SPAWN-COMMAND POSITION-OF-THE-FIRST-QUESTION
+dialogue() {
+  printf '%s\n' "set timeout 300; set first $2" "$1"
+  cat <<'END'
+foreach {question answer} [lrange $argv $first end] {
   expect -re "$question\[^\n\]*: $" { send -- "$answer\r" } default { exit 1 }
 }
 expect eof
 exit [lindex [wait] 3]
 END
+}
+
+# Runs a command at a terminal of machine N, and answers its questions: N COMMAND QUESTION ANSWER...
+answer() {
+  dialogue 'spawn -noecho [lindex $argv 0] at [lindex $argv 1] [lindex $argv 2]' 3 |
+    expect -f - "$here/lab.sh" "$@" | stdbuf -o0 tr -d '\r'
 }
 
 # A domain controller with DNS, whose domain stands for the page's example.com.

@@ -18,7 +18,7 @@
 #   make-guest-image | run-guest | await-guest-round | stop-guest | check-guest-image   see ceph_guest.sh
 #   check full_pool | layouts | stripes | remount | interrupted_restripe | shadow_copy | full_load   see ceph_checks.sh
 #   expect-no-direct-writes FILE   the same
-#   fault NAME OWNER RUN | repair | step-times | check local_writes | file_system   failover storage; see device.sh
+#   fault NAME OWNER RUN | repair | step-times | check local_writes | file_system | life   failover storage; see device.sh
 #   add-plain-share NAME     a share without `ca`, unless it exists
 #   await-finding TEXT       waits until the status has this text
 #   await-blocked N | confirm-dead N   waits until an unfenced node blocks files; confirms its death at another node
@@ -31,12 +31,12 @@
 #   fenced | log N           how often a node was fenced; a node's last log messages
 #   journals | keep-logs DIRECTORY   how many failover journals have begun; copies the nodes' log messages
 #
-# LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel, nfs, lun or drbd. HOLDFAST: the program.
+# LAB: an empty directory. STORAGE: ceph-fuse, glusterfs, ceph-kernel, nfs, lun, drbd or loop. HOLDFAST: the program.
 # FENCE: the cluster's setting, or `auto` for what `share add` chooses. LEASE_MS: of the nodes.
 # LOG_LINES: how many `log` prints. LAYOUT: if set, the CephFS layout of the share.
 # DEFAULT_OPTIONS: if set, GlusterFS and NFS keep their caches.
 # FSTAB: if set, CephFS is mounted from /etc/fstab, not by the nodes.
-# PACKAGE: if set, the machines install it and run systemd (installed.sh).
+# PACKAGE: if set, the machines install it and run systemd (installed.sh, device_installed.sh).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8
@@ -54,7 +54,10 @@ await() { # WHAT COMMAND...
   done
 }
 
-is_device() { [[ $STORAGE == @(lun|drbd) ]]; }
+# The Nth block of commands in a page of the manual: N [PAGE]
+page_commands() { awk -v n="$1" '/^ *```/ {fences++; next} fences == 2 * n - 1 {sub(/^ +/, ""); print}' "$here/../../../docs/operations/${2:-cephfs-setup}.md"; }
+
+is_device() { [[ $STORAGE == @(lun|drbd|loop) ]]; }
 is_managed() { [[ $STORAGE == ceph-* && -z ${FSTAB:-} ]]; }
 
 case $STORAGE in
@@ -62,6 +65,7 @@ case $STORAGE in
   glusterfs) . "$here/namespace.sh" && . "$here/glusterfs.sh" ;;
   ceph-kernel) . "$here/qemu.sh" && . "$here/ceph.sh" ;;
   nfs) . "$here/qemu.sh" && . "$here/nfs.sh" ;;
+  lun | drbd | loop) . "$here/namespace.sh" ;;
 esac
 
 link_of() { echo "${1:0:4}$2"; }
@@ -123,9 +127,9 @@ sole_server() {
   status 1 | jq -en 'input | select([.troubles[].trouble] == ["standby", "standby"]) | 6 - ([.troubles[].node] | add)' >"$LAB/server"
 }
 blocks_files() { status $(($1 % 3 + 1)) | jq -en "input | .nodes[] | select(.id == $1) | .fence_failure"; }
-runs() { at "$1" 'kill -0 $(cat /run/holdfast.pid) && ! grep -q "^State:.Z" /proc/$(cat /run/holdfast.pid)/status' 2>/dev/null; }
+runs() { at "$1" 'read pid </run/holdfast.pid && read _ _ state _ </proc/$pid/stat && [ $state != Z ]' 2>/dev/null; }
 
-crash() { at "$1" 'kill -9 $(cat /run/holdfast.pid)'; }
+crash() { at "$1" 'read pid </run/holdfast.pid && kill -9 $pid'; }
 # The machine's own processes are the only ones that it sees.
 crash_with_mount() { at "$1" 'kill -9 -1'; }
 node_log() { at "$1" 'cat /var/lib/node.log'; }

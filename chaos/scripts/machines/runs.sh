@@ -54,6 +54,9 @@ each_run() {
   run --on ceph-kernel --fault power-loss --fence ceph --disks 1 --disk-gib 900 --no-journal
   run --on lun --disks 4
   run --on drbd --disks 4
+  run --on loop --disks 100
+  run --on lun --package "$1"
+  run --on drbd --package "$1"
   run --package "$1"
   run --package "$1" --fault life --disks 1
 }
@@ -95,6 +98,7 @@ each_long_run() {
     run --on $on --disks 4 --runs 10
     run --on $on --disks 100 --fault power-loss --fault move --runs 3
     run --on $on --disks 4 --ext4
+    run --on $on --exec "\$LAB_SH check life"
   done
   run --on nfs
   run --on nfs --default-options --disks 1

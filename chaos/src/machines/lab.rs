@@ -39,6 +39,8 @@ pub enum Storage {
     Lun,
     /// The same on DRBD
     Drbd,
+    /// The same on a loop device, without emulation; only planned moves
+    Loop,
 }
 
 impl Storage {
@@ -48,12 +50,12 @@ impl Storage {
 
     /// Tells whether its machines are guests of QEMU.
     pub(super) const fn is_emulated(self) -> bool {
-        matches!(self, Self::CephKernel | Self::Nfs) || self.is_device()
+        matches!(self, Self::CephKernel | Self::Nfs | Self::Lun | Self::Drbd)
     }
 
     /// Tells whether it is a failover storage.
     pub(super) const fn is_device(self) -> bool {
-        matches!(self, Self::Lun | Self::Drbd)
+        matches!(self, Self::Lun | Self::Drbd | Self::Loop)
     }
 }
 

@@ -102,7 +102,7 @@ pub enum Fault {
     Move,
     /// Failover storage: its owner is drained
     Drain,
-    /// Failover storage: its owner's node is stopped in order
+    /// Failover storage: its owner's node is stopped in order; with --package, its machine
     Stop,
     /// Failover storage: its file system shuts down
     IoError,
@@ -155,7 +155,10 @@ impl Fault {
     /// Tells whether this lab can make it.
     fn is_possible(self, args: &MachinesArgs) -> bool {
         match self {
+            _ if args.on == Storage::Loop => matches!(self, Self::Move | Self::Drain | Self::Stop),
             Self::Crash | Self::PowerLoss | Self::Freeze => true,
+            Self::Move | Self::Stop => args.on.is_device(),
+            _ if args.on.is_device() && args.package.is_some() => false,
             _ if self.needs_device() => args.on.is_device(),
             _ if args.on.is_device() => matches!(
                 self,
@@ -220,9 +223,9 @@ pub struct MachinesArgs {
     /// The nodes' lease; default: 1000, and 10000 in emulated guests
     #[arg(long)]
     pub lease_ms: Option<u64>,
-    /// Machines with systemd install this Debian package, as in docs/operations/cephfs-setup.md;
-    /// they have one network
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["holdfast", "on", "lease_ms"])]
+    /// Machines with systemd install this Debian package, as in docs/operations/cephfs-setup.md or
+    /// failover-storage.md; Raft uses the clients' network
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["holdfast", "lease_ms"])]
     pub package: Option<PathBuf>,
     /// The nodes serve SMB over QUIC on its standard port, and all clients use it
     #[arg(long)]
@@ -284,6 +287,28 @@ pub struct MachinesArgs {
 }
 
 impl MachinesArgs {
+    /// Refuses options that do not fit the storage.
+    fn check(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            self.random.is_none() || self.on.is_ceph(),
+            "--random makes the faults of Ceph: choose ceph-fuse or ceph-kernel"
+        );
+        anyhow::ensure!(
+            self.on.is_device() || self.fault.iter().all(|it| !it.needs_device()),
+            "this fault needs a failover storage: choose lun or drbd"
+        );
+        anyhow::ensure!(
+            self.on != Storage::Loop || self.fault.iter().all(|it| it.is_possible(self)),
+            "nothing fences a loop device: choose the fault move, drain or stop"
+        );
+        let has_page = matches!(self.on, Storage::CephFuse | Storage::Lun | Storage::Drbd);
+        anyhow::ensure!(
+            self.package.is_none() || has_page,
+            "--package follows a page of the manual: choose ceph-fuse, lun or drbd"
+        );
+        Ok(())
+    }
+
     /// Tells whether the lab's files can get failover journals.
     fn has_journals(&self) -> bool {
         self.on.is_ceph() && !self.no_journal && !self.fstab && self.fence != "none"
@@ -382,14 +407,7 @@ pub async fn machines(
     directory: &Path,
     mut tell: impl FnMut(&Row),
 ) -> anyhow::Result<bool> {
-    anyhow::ensure!(
-        args.random.is_none() || args.on.is_ceph(),
-        "--random makes the faults of Ceph: choose ceph-fuse or ceph-kernel"
-    );
-    anyhow::ensure!(
-        args.on.is_device() || args.fault.iter().all(|it| !it.needs_device()),
-        "this fault needs a failover storage: choose lun or drbd"
-    );
+    args.check()?;
     let lab = Lab::start(args, directory).await?;
     if let Some(command) = &args.exec {
         return lab.exec(command).await;
