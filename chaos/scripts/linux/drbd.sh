@@ -61,6 +61,18 @@ expect 'Secondary Consistent/DUnknown' state 0
 connect 1 && in_sync
 expect two get /dev/loop10
 
+check "a write that had reached the primary's disk before the freeze is acknowledged even after that detach"
+ip link set lo down
+put /dev/drbd0 pending >/run/result &
+await pending get /dev/loop10
+disconnect 1 --force
+ip link set lo up
+await 'Primary UpToDate/DUnknown frozen' state 0
+expect '' cat /run/result
+detach 0 && drbdsetup resume-io 0 && wait
+expect written cat /run/result
+expect one get /dev/loop11
+
 check "without that detach, resuming acknowledges a write that the peer lacks"
 disconnect 1 --force
 await r0 asked
