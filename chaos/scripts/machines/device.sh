@@ -59,15 +59,19 @@ install_client() { # N ETC
 }
 
 # Each server appends to one file beside its node, whenever it has a mount, and notes what was acknowledged.
-# A mount that can write beside the owner's would lose such a line.
+# A mount that can write beside the owner's would lose such a line. On a busy mount it makes no pause, so that the
+# fence meets a write in flight.
 start_local_writer() {
   at "$1" "setsid -f perl -MFcntl -e 'open my \$notes, q(>>), q(/var/lib/acknowledged); \$notes->autoflush;
     chomp(my \$boot = qx(cat /proc/sys/kernel/random/boot_id));
-    for (my \$n = 0; ; \$n++) {
-      select undef, undef, undef, 0.25;
+    for (my (\$n, \$hurries) = 0; ; \$n++) {
+      select undef, undef, undef, 0.25 unless \$hurries;
+      \$hurries = 0;
       sysopen my \$file, q($MOUNT/local-writes), O_WRONLY | O_APPEND | O_SYNC or next;
       my \$line = qq(fs$1 \$boot \$n\n);
-      print \$notes \$line if syswrite(\$file, \$line) == length \$line;
+      syswrite(\$file, \$line) == length \$line or next;
+      print \$notes \$line;
+      \$hurries = -e q(/run/busy);
     }' </dev/null >/dev/null 2>&1"
 }
 

@@ -237,8 +237,9 @@ impl Keeper {
                 storage,
                 "DRBD is frozen at a former owner: its I/O is made to fail"
             );
+            let point = self.storage.config.mount_point.clone();
             self.failing_io
-                .on_thread(move || steps::fail_frozen_io(&locator));
+                .on_thread(move || steps::fail_frozen_io(&point, &locator));
         }
     }
 

@@ -4,22 +4,25 @@ use std::{
     ffi::CString,
     fs::{DirBuilder, File},
     io,
-    os::unix::fs::DirBuilderExt as _,
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::Path,
+    sync::mpsc,
     time::{Duration, Instant},
 };
 
 use device_owner::MountStatus;
+use holdfast_base::may_hang;
 use persistence_model::{DeviceConfig, FileSystemKind};
 use rustix::{
     fs::{self, Advice, OFlags, Timespec, Timestamps, UTIME_NOW, UTIME_OMIT},
     io::Errno,
+    ioctl::{Opcode, Setter, ioctl, opcode},
     mount::{self, MountFlags, UnmountFlags},
 };
 
 use super::{
     DeviceError,
-    disk::in_sysfs,
+    disk::{Numbers, in_sysfs},
     error::failed,
     locator::{Found, Locator},
 };
@@ -131,6 +134,38 @@ pub(super) fn unmount(config: &DeviceConfig, locator: &Locator) -> Result<(), De
         }
         _ => Ok(()),
     }
+}
+
+/// Makes all requests of the device's file system fail, also those that wait for the device.
+pub(super) fn shut_down(point: &str, device: Numbers) -> Result<(), DeviceError> {
+    let (path, (sender, result)) = (point.to_owned(), mpsc::channel());
+    drop(may_hang::start(move || {
+        sender.send(shut_down_now(&path, device))
+    }));
+    // ext4 fails its requests first, and then waits until it has recorded that on the device.
+    let done = result.recv_timeout(BUSY_MAX).unwrap_or(Ok(()));
+    done.map_err(failed("shut down", point))
+}
+
+#[expect(unsafe_code, reason = "rustix has no wrapper of this ioctl")]
+fn shut_down_now(point: &str, (major, minor): Numbers) -> io::Result<()> {
+    /// XFS_IOC_GOINGDOWN and EXT4_IOC_SHUTDOWN, and their flag that writes no log.
+    const SHUTDOWN: Opcode = opcode::read::<u32>(b'X', 125);
+    const NO_LOG_FLUSH: u32 = 2;
+    let opened = File::open(point).and_then(|root| Ok((root.metadata()?.dev(), root)));
+    let (numbers, root) = match opened {
+        // XFS answers nothing after its shutdown.
+        Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::NOENT)) => {
+            return Ok(());
+        }
+        opened => opened?,
+    };
+    // Without the mount, this directory belongs to another file system.
+    if numbers == fs::makedev(major, minor) {
+        // SAFETY: the descriptor is open, and the request only reads a `u32`.
+        unsafe { ioctl(&root, Setter::<SHUTDOWN, u32>::new(NO_LOG_FLUSH)) }?;
+    }
+    Ok(())
 }
 
 /// Repeats a call until it returns true. False: it has not in time.

@@ -70,13 +70,15 @@ pub(super) fn run(
 }
 
 /// Makes the frozen I/O of a former primary fail. A step may be waiting for that, so it takes no lock.
-pub(super) fn fail_frozen_io(locator: &Locator) -> Result<(), DeviceError> {
+pub(super) fn fail_frozen_io(point: &str, locator: &Locator) -> Result<(), DeviceError> {
+    // Even without its disk, DRBD acknowledges a write that had reached that disk before the freeze.
+    mount::shut_down(point, locator.find()?.device.numbers)?;
     let output = scratch()?;
     let is_detached = || Ok(locator.drbd_state()?.status.disk == DrbdDisk::Diskless);
     if !is_detached()? {
         locator.drbdadm(&output, &["detach", "--force"])?;
     }
-    // With its disk, DRBD would acknowledge that I/O.
+    // With its disk, DRBD would also acknowledge all later writes.
     match mount::patiently(is_detached)? {
         true => locator.drbdadm(&output, &["resume-io"]),
         false => Err(DeviceError::Locked),
