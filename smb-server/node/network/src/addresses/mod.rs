@@ -178,6 +178,8 @@ impl<I: Interfaces> Follower<I> {
         }
         let Some((by, until)) = self.store.incarnation().zip(self.store.lease_end()) else {
             self.remove_all().await;
+            // An attempt fails as the lease ends. That must not keep the address from the next one.
+            self.refused.clear();
             return Some(RETRY_PAUSE);
         };
         if !self.present.is_empty() {
