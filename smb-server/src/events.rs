@@ -72,12 +72,17 @@ fn handle_ready(server: &Arc<Server>, events: &mut dyn EventStream) {
                         | Event::ShareTrouble { .. }
                 ) {
                     server.notify.cluster_changed();
+                    server.share_health.owners.notify_waiters();
+                }
+                if matches!(*event, Event::StorageChanged { .. }) {
+                    server.share_health.owners.notify_waiters();
                 }
             }
             Ok(None) => return,
             Err(_) => {
                 tracing::error!("cluster events were missed: comparing the full state instead");
                 resynchronise(server);
+                server.share_health.owners.notify_waiters();
             }
         }
     }

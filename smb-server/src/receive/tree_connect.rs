@@ -18,7 +18,7 @@ use smb_proto::message::{
     },
 };
 use smb_types::{AccessMask, Dialect, NtStatus, upcase::eq_ignore_case};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout_at};
 
 use super::RequestContext;
 use crate::{
@@ -33,9 +33,8 @@ use crate::{
 
 /// What IPC$ offers at most: reading, writing and waiting on pipes.
 const PIPE_ACCESS: AccessMask = AccessMask(0x0012_019F);
-/// Longest wait for the new owner of a failover storage, and the pause between two checks.
+/// Longest wait for the new owner of a failover storage.
 const OWNER_WAIT: Duration = Duration::from_secs(20);
-const OWNER_PAUSE: Duration = Duration::from_millis(10);
 
 /// Answers the request.
 // MS-SMB2 3.3.5.7
@@ -251,8 +250,11 @@ async fn wait_for_owner(server: &Server, name: &str) {
             && (state.share_by_name(name)).is_some_and(|it| state.is_changing_owner(it.id))
     };
     let deadline = Instant::now() + OWNER_WAIT;
-    while server.store.with_state(is_changing) && Instant::now() < deadline {
-        sleep(OWNER_PAUSE).await;
+    loop {
+        let changed = server.share_health.owners.notified();
+        if !server.store.with_state(is_changing) || timeout_at(deadline, changed).await.is_err() {
+            return;
+        }
     }
 }
 

@@ -34,6 +34,8 @@ pub struct ShareHealth {
     /// Shares of which a check was asked for.
     to_check: Mutex<BTreeSet<ShareId>>,
     has_to_check: Notify,
+    /// Wakes all waiters when the owner of a failover storage, or its service, may have changed.
+    pub(crate) owners: Notify,
 }
 
 impl ShareHealth {
