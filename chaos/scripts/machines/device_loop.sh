@@ -12,7 +12,9 @@ install_client() { # N ETC
 
 # A loop device that is detached ends with the last program that has it open.
 boot() {
-  voter_boot "$1"
+  power_on "$1"
+  plug "$1"
+  prepare_machine "$1"
   [ "$1" != 3 ] || return 0
   at "$1" "ln -s \$(losetup --find --show --direct-io=on $LAB/m4/device) /run/disk &&
     setsid -f sleep infinity </run/disk >/dev/null 2>&1 && losetup --detach /run/disk"
