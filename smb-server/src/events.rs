@@ -29,6 +29,7 @@ pub fn run(server: Arc<Server>, stop: CancellationToken) -> impl Future<Output =
     let mut questions = server.pending_breaks.questions();
     async move {
         let _overdue = AbortOnDropHandle::new(tokio::spawn(overdue::run(Arc::clone(&server))));
+        let _ended = server.share_health.events_ended.clone().drop_guard();
         start_due_deletions(&server);
         let mut orphans = BTreeSet::new();
         let mut sweep = tokio::time::interval(ORPHAN_SWEEP);

@@ -249,10 +249,14 @@ async fn wait_for_owner(server: &Server, name: &str) {
         state.devices().next().is_some()
             && (state.share_by_name(name)).is_some_and(|it| state.is_changing_owner(it.id))
     };
-    let deadline = Instant::now() + OWNER_WAIT;
+    let (health, deadline) = (&server.share_health, Instant::now() + OWNER_WAIT);
     loop {
-        let changed = server.share_health.owners.notified();
-        if !server.store.with_state(is_changing) || timeout_at(deadline, changed).await.is_err() {
+        let changed = health.owners.notified();
+        if !server.store.with_state(is_changing) {
+            return;
+        }
+        let woken = timeout_at(deadline, changed);
+        if health.events_ended.run_until_cancelled(woken).await != Some(Ok(())) {
             return;
         }
     }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use persistence_model::{Share as ShareRecord, ShareId, ShareTrouble};
 use smb_backend::{BackendError, RootStatus};
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 /// Health of one share.
 #[derive(Debug, Default)]
@@ -36,6 +37,8 @@ pub struct ShareHealth {
     has_to_check: Notify,
     /// Wakes all waiters when the owner of a failover storage, or its service, may have changed.
     pub(crate) owners: Notify,
+    /// The node stops, so nothing wakes them any more.
+    pub(crate) events_ended: CancellationToken,
 }
 
 impl ShareHealth {
