@@ -3,7 +3,11 @@
 
 use futures::FutureExt as _;
 use persistence::IoGuard;
-use persistence_model::{AppInstance, Command, FileKey, NameClaim, OpenRequest, Outcome, State};
+use persistence_model::{
+    AppInstance, BeforeChange, ChangeOf, Command, FileKey, FreshnessCommand, NameClaim,
+    OpenRequest, Outcome, State,
+};
+use smb_types::FileTime;
 use tokio::time::timeout;
 
 use crate::barrier::{answer, asked, comes_back, patient, two_followers};
@@ -199,4 +203,30 @@ async fn a_takeover_within_one_node_makes_other_nodes_wait_for_its_write() {
     let third = cluster.session(3, via).await;
     let open = Command::OpenFile(Box::new(of_application(third)));
     assert_waits_for(write, &cluster, third, open).await;
+}
+
+/// Otherwise the older time would be confirmed, and a reclaim would blame the write on a local program.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_time_of_a_file_is_not_proposed_while_an_admitted_write_goes_on() {
+    let cluster = Cluster::new(3, patient()).await;
+    let (there, _) = two_followers(&cluster).await;
+    let (at, store) = (cluster.session(1, there).await, cluster.store(there));
+    let grant = cluster.opened(persistent(at, 60_000)).await;
+    let write = store.begin_io(grant.file, grant.open);
+    let propose = FreshnessCommand::ProposeTime(grant.open, FileTime(5), at.incarnation);
+    let mut waiting = asked(store, Command::Freshness(propose));
+    let is_applied =
+        |state: &State| state.before_change(grant.open, ChangeOf::Data) == BeforeChange::Propose;
+    let applied = async {
+        while !store.with_state(is_applied) {
+            store.read_barrier().await.unwrap();
+        }
+        for _ in 0..10 {
+            store.read_barrier().await.unwrap();
+        }
+    };
+    timeout(SOON, applied).await.unwrap();
+    assert_eq!((&mut waiting).now_or_never(), None);
+    drop(write);
+    assert_eq!(answer(waiting).await, Outcome::Done);
 }

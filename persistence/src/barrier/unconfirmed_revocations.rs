@@ -9,7 +9,9 @@
 
 use std::collections::BTreeMap;
 
-use persistence_model::{Command, FileKey, NameClaim, NodeId, Outcome, State, Subject};
+use persistence_model::{
+    Command, FileKey, FreshnessCommand, NameClaim, NodeId, Outcome, State, Subject,
+};
 
 /// Files with unconfirmed revocations that are remembered one by one; beyond that, a revocation
 /// counts for all files.
@@ -118,6 +120,15 @@ pub(crate) fn also_awaited(
         (Outcome::Refused(_), Subject::Reclaim(request)) => (state.open(request.open))
             .filter(|open| open.owner.is_some_and(|it| it.session == request.session))
             .and_then(|open| open.file),
+        // A write that was admitted before may not have changed the file's time yet.
+        (Outcome::Done, Subject::Open(open))
+            if matches!(
+                command,
+                Command::Freshness(FreshnessCommand::ProposeTime(..))
+            ) =>
+        {
+            state.open(open).and_then(|open| open.file)
+        }
         _ => None,
     };
     [name.map(NameClaim::key), file]
