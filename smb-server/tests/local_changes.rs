@@ -173,7 +173,16 @@ async fn a_handle_is_not_reclaimed_after_a_local_change_behind_its_lock_or_cache
             flags: dh2q::FLAG_PERSISTENT,
         };
         (request.contexts).push(CreateContextRequest::DurableReconnectV2(context));
-        let reclaimed = Machine::new(&rig, 1, "data").await.create(&request).await;
+        let mut client = Machine::new(&rig, 1, "data").await;
+        if writer == Writer::Program {
+            // Records that may be old prove no change.
+            rig.store.set_lagging(true);
+            let unknown = client.create(&request).await.err();
+            assert_eq!(unknown, Some(NtStatus::FILE_NOT_AVAILABLE));
+            assert!(rig.store.with_state(|state| state.open(open).is_some()));
+            rig.store.set_lagging(false);
+        }
+        let reclaimed = client.create(&request).await;
         let expected = (writer == Writer::Program).then_some(NtStatus::FILE_INVALID);
         assert_eq!(reclaimed.err(), expected, "{has_lock} {writer:?}");
     }

@@ -184,8 +184,18 @@ fn has_exact_times(share: &Share) -> bool {
 
 /// Tells whether the file of a reclaimed handle was written outside SMB while it was disconnected.
 /// `now` was read before this call: a client that has changed it has reset the record before.
-pub(crate) async fn has_missed_change(server: &Server, open: OpenId, now: &Metadata) -> bool {
+///
+/// # Errors
+/// The records do not answer, so it is unknown.
+pub(crate) async fn has_missed_change(
+    server: &Server,
+    open: OpenId,
+    now: &Metadata,
+) -> Result<bool, Refusal> {
     let is_later = |state: &State| (state.last_change(open)).is_some_and(|it| now.last_write > it);
-    server.store.with_state(is_later)
-        && (server.store.catch_up().await.is_err() || server.store.with_state(is_later))
+    if !server.store.with_state(is_later) {
+        return Ok(false);
+    }
+    server.store.catch_up().await?;
+    Ok(server.store.with_state(is_later))
 }

@@ -32,6 +32,8 @@ pub struct LocalStore {
     fenced: std::sync::atomic::AtomicBool,
     /// Set by tests: commands are carried out, and their outcome is never heard.
     mute: std::sync::atomic::AtomicBool,
+    /// Set by tests: the node cannot learn whether its records are current.
+    lags: std::sync::atomic::AtomicBool,
     in_flight: Arc<Accesses>,
     after_read: Mutex<Option<Hook>>,
 }
@@ -78,7 +80,7 @@ impl LocalStore {
             panic!("the first node of a fresh cluster can join");
         };
         let (events, _) = broadcast::channel(EVENTS_MAX);
-        let (fenced, mute, in_flight, after_read) = Default::default();
+        let (fenced, mute, lags, in_flight, after_read) = Default::default();
         Self {
             state: Mutex::new(state),
             events,
@@ -86,6 +88,7 @@ impl LocalStore {
             incarnation,
             fenced,
             mute,
+            lags,
             in_flight,
             after_read,
         }
@@ -124,6 +127,11 @@ impl LocalStore {
     /// Keeps the outcomes of commands to itself, or not (for tests).
     pub fn set_mute(&self, mute: bool) {
         self.mute.store(mute, std::sync::atomic::Ordering::Release);
+    }
+
+    /// Makes `catch_up` fail, or succeed again (for tests).
+    pub fn set_lagging(&self, lags: bool) {
+        self.lags.store(lags, std::sync::atomic::Ordering::Release);
     }
 
     /// Calls `hook` after each read of the records, except its own (for tests).
@@ -211,7 +219,12 @@ impl Store for LocalStore {
     }
 
     fn catch_up(&self) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(async { Ok(()) })
+        Box::pin(async {
+            match self.lags.load(std::sync::atomic::Ordering::Acquire) {
+                true => Err(StoreError::NoLeader),
+                false => Ok(()),
+            }
+        })
     }
 
     fn begin_io(&self, file: FileKey, open: OpenId) -> IoGuard {

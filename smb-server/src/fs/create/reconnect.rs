@@ -453,7 +453,7 @@ async fn answer(
     let is_real = !below.file.is_journaled();
     if below.has_lost_lock
         || (is_real
-            && local_programs::has_missed_change(caller.server(), grant.open, &metadata).await)
+            && local_programs::has_missed_change(caller.server(), grant.open, &metadata).await?)
     {
         tracing::warn!(
             path = grant.path,
