@@ -9,9 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use persistence_model::{
-    Command, FileKey, FreshnessCommand, NameClaim, NodeId, Outcome, State, Subject,
-};
+use persistence_model::{Barrier, Command, FileKey, NameClaim, NodeId, Outcome, State, Subject};
 
 /// Files with unconfirmed revocations that are remembered one by one; beyond that, a revocation
 /// counts for all files.
@@ -111,22 +109,18 @@ pub(crate) fn also_awaited(
     command: &Command,
     outcome: &Outcome,
 ) -> [Option<FileKey>; 2] {
+    let footprint = command.footprint();
     // A rename, link or CREATE that has lost its claim may still change this name on disk.
     let must_wait = matches!(outcome, Outcome::MustWait { .. });
     let name = command.awaited_name().filter(|_| !must_wait);
     // The first try of a repeated request may have timed out while it waited for that I/O.
-    let file = match (outcome, command.footprint().subject) {
+    let file = match (outcome, footprint.subject) {
         (Outcome::Replayed(grant), _) => Some(grant.file),
         (Outcome::Refused(_), Subject::Reclaim(request)) => (state.open(request.open))
             .filter(|open| open.owner.is_some_and(|it| it.session == request.session))
             .and_then(|open| open.file),
-        // A write that was admitted before may not have changed the file's time yet.
-        (Outcome::Done, Subject::Open(open))
-            if matches!(
-                command,
-                Command::Freshness(FreshnessCommand::ProposeTime(..))
-            ) =>
-        {
+        // Such as the proposal of a file's time, which an admitted write may still change.
+        (Outcome::Done, Subject::Open(open)) if footprint.barrier == Barrier::HoldersAndIo => {
             state.open(open).and_then(|open| open.file)
         }
         _ => None,
