@@ -30,6 +30,7 @@ use super::{
 /// How long the files of dropped shares, and of local programs, may take to be closed.
 const BUSY_MAX: Duration = Duration::from_secs(3);
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
+const ABSENT_ATTRIBUTE: &str = "user.holdfast.absent";
 
 /// What is at a storage's mount point.
 #[derive(PartialEq)]
@@ -73,7 +74,7 @@ pub(super) fn status(config: &DeviceConfig, locator: &Locator) -> Result<MountSt
 /// The removal of an absent attribute fails after a shutdown of XFS, and after ext4 has aborted its
 /// journal. It writes nothing.
 fn is_shut_down(point: &str) -> bool {
-    let removed = fs::removexattr(point, "user.holdfast.absent");
+    let removed = fs::removexattr(point, ABSENT_ATTRIBUTE);
     matches!(removed, Err(Errno::IO | Errno::ROFS | Errno::UCLEAN))
 }
 
@@ -138,13 +139,26 @@ pub(super) fn unmount(config: &DeviceConfig, locator: &Locator) -> Result<(), De
 
 /// Makes all requests of the device's file system fail, also those that wait for the device.
 pub(super) fn shut_down(point: &str, device: Numbers) -> Result<(), DeviceError> {
-    let (path, (sender, result)) = (point.to_owned(), mpsc::channel());
-    drop(may_hang::start(move || {
-        sender.send(shut_down_now(&path, device))
-    }));
     // ext4 fails its requests first, and then waits until it has recorded that on the device.
-    let done = result.recv_timeout(BUSY_MAX).unwrap_or(Ok(()));
+    let done = in_time(point, move |path| shut_down_now(path, device))
+        .or_else(|| in_time(point, refuses_requests)?.then_some(Ok(())))
+        .unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
     done.map_err(failed("shut down", point))
+}
+
+/// `None`: the call still hangs after `BUSY_MAX`.
+fn in_time<T: Send + 'static>(
+    point: &str,
+    call: impl FnOnce(&str) -> T + Send + 'static,
+) -> Option<T> {
+    let (path, (sender, result)) = (point.to_owned(), mpsc::channel());
+    drop(may_hang::start(move || sender.send(call(&path)).is_ok()));
+    result.recv_timeout(BUSY_MAX).ok()
+}
+
+/// After a shutdown, XFS and ext4 refuse this call before they take a lock that frozen I/O may hold.
+fn refuses_requests(point: &str) -> bool {
+    fs::getxattr(point, ABSENT_ATTRIBUTE, &mut [0_u8; 1]) == Err(Errno::IO)
 }
 
 #[expect(unsafe_code, reason = "rustix has no wrapper of this ioctl")]
