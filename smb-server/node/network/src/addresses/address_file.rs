@@ -33,7 +33,10 @@ impl AddressFile {
 
 impl Writing {
     pub(super) fn wait(self, longest: Duration) -> io::Result<()> {
-        let stalled = |_| io::Error::other("the disk of the data directory does not respond");
+        let stalled = |_| {
+            let because = "the disk of the data directory does not respond";
+            io::Error::new(io::ErrorKind::TimedOut, because)
+        };
         self.0.recv_timeout(longest).map_err(stalled)?
     }
 }

@@ -90,6 +90,11 @@ pub enum Reply {
         /// Its card.
         by: String,
     },
+    /// An address was not added before the time was over.
+    Late {
+        /// Why.
+        because: String,
+    },
     /// It cannot be done.
     Failed {
         /// Why.
@@ -293,6 +298,10 @@ impl Keeper {
             } => match self.add(address, prefix, &interface, until_ms) {
                 Ok(Some(reply)) => return reply,
                 Ok(None) => Ok(()),
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                    let because = error.to_string();
+                    return Reply::Late { because };
+                }
                 Err(error) => Err(error),
             },
             Request::Remove { address } => self.remove(address),
@@ -329,7 +338,10 @@ impl Keeper {
         }
         // The node may have been stopped since it asked, or the neighbours slow.
         if until_ms <= self.now_ms() {
-            return Ok(Some(failed(&"the lease has expired")));
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "the lease has expired",
+            ));
         }
         let at = At {
             address,

@@ -13,6 +13,7 @@ mod card;
 mod frames;
 pub mod keep;
 mod netlink;
+mod refusal;
 mod repeats;
 mod system;
 
@@ -34,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 pub use beside::Service;
 pub use beside::beside_smb;
 pub use netlink::with_lifetime;
+pub use refusal::Refusal;
 pub use system::{CheckFloatingIp, Objection, check, is_reserved};
 pub use system::{System, remove_former};
 
@@ -44,25 +46,12 @@ const EXTEND_PAUSE_MIN: Duration = Duration::from_millis(10);
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
 /// Pause before something that failed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// So long another machine may still answer for an address: its system removes it by itself.
-const OTHER_MAX: Duration = Duration::from_secs(6);
-/// After this time a hindrance is looked at again that only an attempt can show.
-const AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Clients that lost their node longer ago have found out by themselves.
 const LEFT_MAX: Duration = Duration::from_secs(10);
 /// Longest time that connections outlast their address while no other node has it.
 const LINGER_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for a report to be in the log.
 const REPORT_MAX: Duration = Duration::from_secs(2);
-
-/// Why an address was not added.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Refusal {
-    /// Another machine answers for it: perhaps not for long.
-    Taken(String),
-    /// It cannot be done here.
-    Impossible(String),
-}
 
 /// The interfaces of a machine.
 pub trait Interfaces: Send {
@@ -305,17 +294,13 @@ impl<I: Interfaces> Follower<I> {
 
     /// Why this node cannot have an address.
     fn hindrance(&mut self, record: &PublicAddress) -> Option<String> {
-        match self.refused.get(&record.address) {
-            Some((since, _)) if since.elapsed() > OTHER_MAX + AGAIN_AFTER => {
-                self.refused.remove(&record.address);
-            }
-            Some((since, Refusal::Taken(by))) if since.elapsed() > OTHER_MAX => {
-                return Some(format!("another machine uses it (MAC address {by})"));
-            }
-            Some((_, Refusal::Impossible(because))) => return Some(because.clone()),
-            _ => {}
-        }
-        self.interfaces.hindrance(record)
+        let is_held = record.holder.is_some();
+        self.refused.retain(|address, (since, refusal)| {
+            *address != record.address || refusal.counts(since.elapsed(), is_held)
+        });
+        (self.refused.get(&record.address))
+            .and_then(|(since, refusal)| refusal.hindrance(since.elapsed()))
+            .or_else(|| self.interfaces.hindrance(record))
     }
 
     /// Adds an address. False: it is tried again.

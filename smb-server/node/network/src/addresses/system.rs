@@ -207,7 +207,7 @@ impl System {
         let reply = self.ask_once(request).await;
         match &reply {
             Ok(Reply::Done { present, .. }) => self.set_present(present.iter().copied().collect()),
-            Ok(Reply::Taken { .. } | Reply::Failed { .. }) => {}
+            Ok(Reply::Taken { .. } | Reply::Late { .. } | Reply::Failed { .. }) => {}
             Err(error) => {
                 tracing::warn!(%error, "the floating IP helper process does not answer: restarting \
                     it");
@@ -265,7 +265,6 @@ impl Interfaces for System {
     }
 
     async fn add(&mut self, record: &PublicAddress, until: Instant) -> Result<(), Refusal> {
-        let impossible = |error: io::Error| Refusal::Impossible(error.to_string());
         self.seen = None;
         let interface = self
             .place(record)
@@ -287,7 +286,11 @@ impl Interfaces for System {
             Ok(Reply::Done { .. }) => return Ok(()),
             Ok(Reply::Taken { by }) => Refusal::Taken(by),
             Ok(Reply::Failed { because }) => Refusal::Impossible(because),
-            Err(error) => impossible(error),
+            Ok(Reply::Late { because }) => Refusal::Late(because),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                Refusal::Late(error.to_string())
+            }
+            Err(error) => Refusal::Impossible(error.to_string()),
         };
         self.listeners.close_public(record.address);
         // The ports are free before the next attempt.
