@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154
 # Sourced by run.sh: real programs under failovers, and QEMU's images between two hosts.
 
 holder_of() { at "$2" ip list --json | jq -e --arg address "$1" '.[] | select(.address | split("/")[0] == $address) | .node'; }

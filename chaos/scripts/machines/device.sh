@@ -1,10 +1,10 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034,SC2154
 # Sourced by lab.sh: two file servers with a failover storage, and a voter, as in docs/operations/failover-storage.md.
 # The device is a LUN of the kernel's iSCSI target on a fourth guest, or DRBD on a disk of each server.
 # It has another name and number on each server. FORMAT: xfs or ext4.
 
 # The voter needs no kernel of its own, and answers much faster without emulation.
-for name in at power_on install_machine boot plug; do eval "voter_$(declare -f $name)"; done
+for name in at power_on power_off install_machine boot plug; do eval "voter_$(declare -f $name)"; done
 . "$here/qemu.sh"
 for name in at power_on; do
   eval "guest_$(declare -f $name)"
@@ -102,7 +102,7 @@ up_with_device() {
   token=$(at 1 "holdfast token")
   at 3 "echo $token | holdfast join --token-stdin && $LAB/start-node"
   await "three nodes" has_nodes 3
-  [ "$STORAGE" != loop ] || at 1 "holdfast cluster set fence=unused"
+  [ "$STORAGE" != loop ] || at 1 "holdfast cluster set fence=is-off"
   at 1 "holdfast storage add vms $(device_option) --format $FORMAT --mount-point $MOUNT --floating-ip $FLOATING_IP/24"
   add_share
 }

@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034,SC2154
 # Sourced by device.sh: each file server boots a Debian with systemd, udev and the package. The voter is a container of
 # installed.sh. They are set up with the commands of docs/operations/failover-storage.md, which are read from that page.
 

@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2154
 # Sourced by device.sh: what an operator does to a failover storage over the years. Samba's client uses its floating IP.
 
 smb() { smbclient "//${3:-$FLOATING_IP}/$1" -s /dev/null -U "$USER_NAME%$PASSWORD" -c "$2"; }

@@ -39,7 +39,7 @@ pub enum Storage {
     Lun,
     /// The same on DRBD
     Drbd,
-    /// The same on a loop device, without emulation; only planned moves
+    /// The same on a loop device, without emulation; only planned moves and power losses
     Loop,
 }
 

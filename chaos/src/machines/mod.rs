@@ -155,7 +155,10 @@ impl Fault {
     /// Tells whether this lab can make it.
     fn is_possible(self, args: &MachinesArgs) -> bool {
         match self {
-            _ if args.on == Storage::Loop => matches!(self, Self::Move | Self::Drain | Self::Stop),
+            _ if args.on == Storage::Loop => matches!(
+                self,
+                Self::PowerLoss | Self::Move | Self::Drain | Self::Stop
+            ),
             Self::Crash | Self::PowerLoss | Self::Freeze => true,
             Self::Move | Self::Stop => args.on.is_device(),
             _ if args.on.is_device() && args.package.is_some() => false,
@@ -299,7 +302,7 @@ impl MachinesArgs {
         );
         anyhow::ensure!(
             self.on != Storage::Loop || self.fault.iter().all(|it| it.is_possible(self)),
-            "nothing fences a loop device: choose the fault move, drain or stop"
+            "a loop device has no reservations: choose the fault power-loss, move, drain or stop"
         );
         let has_page = matches!(self.on, Storage::CephFuse | Storage::Lun | Storage::Drbd);
         anyhow::ensure!(
