@@ -146,6 +146,9 @@ fn a_disk_is_added_moved_taken_over_and_removed() {
 
     assert_refused(site.at(1, "holdfast storage remove vms"), "disks");
     site.sh("holdfast share remove disks; holdfast storage remove vms; xfs_repair -nf /run/disk");
+    // A small file takes one block, with its security descriptor.
+    site.sh("unshare --mount sh -exc 'mount -o loop,ro /run/disk /mnt
+        test $(du --block-size=1 /mnt/disks/file | cut -f1) = 4096'");
     assert_refused(
         add("--format ext4 --power-fence"),
         "is not blank, it holds xfs",

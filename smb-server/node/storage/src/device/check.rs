@@ -275,16 +275,24 @@ fn format(storage: &Device, locator: &Locator, lock: &File) -> Result<(), Device
         uuid::Uuid::from_bytes(uuid),
         found.device.path.to_string_lossy(),
     );
+    // In an inode of the default size, a file's security descriptor would take a block of its own.
     let made = match kind {
         FileSystemKind::Xfs => run(
             lock,
             "mkfs.xfs",
-            &["-qK", "-m", &format!("uuid={uuid}"), &path],
+            &[
+                "-qK",
+                "-i",
+                "size=1024",
+                "-m",
+                &format!("uuid={uuid}"),
+                &path,
+            ],
         ),
         FileSystemKind::Ext4 => run(
             lock,
             "mkfs.ext4",
-            &["-qE", "nodiscard", "-U", &uuid.to_string(), &path],
+            &["-qE", "nodiscard", "-I512", "-U", &uuid.to_string(), &path],
         ),
     };
     made.and(step(Step::Demote))
