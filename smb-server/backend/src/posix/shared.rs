@@ -75,8 +75,9 @@ pub fn umask() -> u32 {
     })
 }
 
-/// Larger than what ext4 and XFS keep in the inode of a file that has other attributes too.
-const ATTRIBUTE_PROBE: [u8; 1024] = [1; 1024];
+/// The size of an ordinary security descriptor. Large inodes hold it, and then no block may be
+/// subtracted: a sparse file with one block of data would look empty.
+const DESCRIPTOR_PROBE: [u8; 252] = [1; 252];
 
 /// How many bytes a file's blocks grow by when it gets a descriptor: where attributes lie in a
 /// block of their own, the block is counted among the file's, and a client would see space that its
@@ -84,19 +85,14 @@ const ATTRIBUTE_PROBE: [u8; 1024] = [1; 1024];
 pub(super) fn attribute_bytes(root: &OwnedFd, descriptors: DescriptorStore) -> u64 {
     let grown = || -> Result<u64, Errno> {
         let xattr = descriptors.xattr().ok_or(Errno::NOTSUP)?;
-        let namespace = xattr
-            .split_once('.')
-            .map_or(xattr, |(namespace, _)| namespace);
         let unnamed = own::unnamed_file(root)?;
         let blocks =
             || fs::statx(&unnamed, "", AtFlags::EMPTY_PATH, STATX).map(|stat| stat.stx_blocks);
         let before = blocks()?;
-        fs::fsetxattr(
-            &unnamed,
-            format!("{namespace}.holdfast.probe"),
-            &ATTRIBUTE_PROBE,
-            XattrFlags::empty(),
-        )?;
+        let set = |name, value| fs::fsetxattr(&unnamed, name, value, XattrFlags::empty());
+        let dos = DosAttrib::default().encode();
+        set(crate::dosattrib::XATTR_NAME, dos.as_slice())?;
+        set(xattr, &DESCRIPTOR_PROBE)?;
         Ok(blocks()?.saturating_sub(before).saturating_mul(512))
     };
     grown().unwrap_or(0)
