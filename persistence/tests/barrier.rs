@@ -564,6 +564,7 @@ async fn an_operators_change_holds_everywhere_when_it_is_answered() {
             .with_state(|state| state.user_by_name("ann").unwrap().disabled)
     };
     cluster.faults.isolate(apart, &cluster.ids());
+    let mut events = cluster.store(via).watch_new(Scope::News);
     let mut waiting = asked(
         cluster.store(via),
         Command::UserEnable {
@@ -571,7 +572,6 @@ async fn an_operators_change_holds_everywhere_when_it_is_answered() {
             enabled: false,
         },
     );
-    let mut events = cluster.store(via).watch_new(Scope::News);
     tokio::select! {
         biased;
         early = &mut waiting => panic!("answered while a node would let the user in: {early:?}"),
