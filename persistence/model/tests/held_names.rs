@@ -269,6 +269,18 @@ fn an_open_in_another_share_follows_its_file_or_keeps_it_there() {
 }
 
 #[test]
+fn only_its_own_streams_keep_a_file_in_another_share() {
+    let denied = Outcome::Refused(NtStatus::ACCESS_DENIED);
+    // File 11 had the name when its stream was opened, and was then moved outside SMB.
+    for (inode, expected) in [(10, denied), (11, Outcome::Done)] {
+        let (mut w, at) = nested();
+        w.opened(stream(request(at).on(4).of(inode, "a")));
+        let outer = w.opened(request(at).on(2).of(10, "Dept\\a")).open;
+        assert_eq!(announce(&mut w, at, outer, "a", None), expected);
+    }
+}
+
+#[test]
 fn a_unix_client_renames_a_directory_over_its_own_open_files() {
     for options in [CreateOptions::POSIX, CreateOptions::APPLE] {
         let mut w = World::new();

@@ -172,10 +172,17 @@ fn stranded(state: &State, open: &Open, new_path: &str) -> Vec<OpenId> {
         let new = state.path_in(open.share, new_path, share);
         if new.is_none_or(|new| share != open.share && !is_reclaimable(state, &new)) {
             opens.extend(same_file(state, share, &path, file_of(open)));
-            opens.extend(state.opens_of_streams(share, &path));
+            let streams = state.opens_of_streams(share, &path).into_iter();
+            opens.extend(streams.filter(|id| !is_of_another_file(state, *id, file_of(open))));
         }
     }
     opens
+}
+
+/// An open keeps its recorded path when its file is moved outside SMB.
+fn is_of_another_file(state: &State, id: OpenId, file: FileKey) -> bool {
+    let key = state.open(id).and_then(|open| open.file);
+    key.is_some_and(|key| key.unnamed() != file.unnamed()) && state.level() >= level::MOVED_STREAMS
 }
 
 fn same_file(state: &State, share: ShareId, path: &str, file: FileKey) -> Vec<OpenId> {
