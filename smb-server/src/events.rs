@@ -149,10 +149,10 @@ fn handle(server: &Arc<Server>, event: &Event) {
         }
         Event::WritesLost { .. } => writes_lost(server, event),
         Event::HandleLost(lost) => crate::failed_writers::note_lost(server, lost),
-        Event::FileChanged { file } => {
-            notify::file_changed(server, *file);
-            crate::fs::journal::local_opens::guard(server);
-        }
+        // A node does this itself, and leaves these events out: see `Store::watch`.
+        Event::FileChanged { file } => notify::file_changed(server, *file),
+        // Only a reclaimed handle writes to a journal.
+        Event::OpenReclaimed { .. } => crate::fs::journal::local_opens::guard(server),
         Event::ShareChanged { share } => {
             let is_gone = server.store.with_state(|state| state.share(*share).is_none());
             if is_gone { end_share(server, *share) } else { server.share_changed(*share) }
@@ -184,7 +184,6 @@ fn handle(server: &Arc<Server>, event: &Event) {
         | Event::ShareMoved { .. }
         | Event::StorageChanged { .. }
         | Event::ShareTrouble { .. }
-        | Event::OpenReclaimed { .. }
         // The next logon reads them in the records.
         | Event::SettingsChanged
         | Event::PublicAddress { .. }
