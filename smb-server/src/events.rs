@@ -149,7 +149,7 @@ fn handle(server: &Arc<Server>, event: &Event) {
         }
         Event::WritesLost { .. } => writes_lost(server, event),
         Event::HandleLost(lost) => crate::failed_writers::note_lost(server, lost),
-        // A node does this itself, and leaves these events out: see `Store::watch`.
+        // A real node never gets this event here: see `Store::watch`.
         Event::FileChanged { file } => notify::file_changed(server, *file),
         // Only a reclaimed handle writes to a journal.
         Event::OpenReclaimed { .. } => crate::fs::journal::local_opens::guard(server),
@@ -356,6 +356,7 @@ fn cut_off(server: &Server, is_blocked: impl Fn(IpAddr) -> bool) {
 /// wait for a client of this node are announced to it, and deletions that are due are done.
 fn resynchronise(server: &Arc<Server>) {
     metrics::counter!(names::EVENTS_MISSED).increment(1);
+    crate::fs::journal::local_opens::guard(server);
     server.accounts_changed();
     server.shares_changed();
     crate::connection_loss::end_outdated_trees(server);
