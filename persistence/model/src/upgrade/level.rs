@@ -143,5 +143,5 @@ pub(crate) const CLAIMED_STREAMS: u16 = 9;
 pub(crate) const LOCAL_LOCK_SEQUENCES: u16 = 9;
 /// A storage can be a device with one owner.
 pub(crate) const DEVICES: u16 = 9;
-/// A stream of the file that had a name before does not keep the present one in its share.
+/// Only a file's own open streams keep it from leaving a share, whatever path others have recorded.
 pub(crate) const MOVED_STREAMS: u16 = 9;
