@@ -118,9 +118,6 @@ pub struct StoreConfig {
     pub shared_for: Duration,
     /// A node gives the delegation of a single file back after this time.
     pub delegated_for: Duration,
-    /// A local open that has lasted so long goes into the records. Then it outlives this node if
-    /// that was promised, and operators see it everywhere.
-    pub local_for: Duration,
     /// How fast nodes notice each other's silence.
     pub timing: Timing,
     /// Limits of the replication.
@@ -154,7 +151,6 @@ impl StoreConfig {
             proposal_timeout: Duration::from_secs(20),
             shared_for: Duration::from_secs(600),
             delegated_for: Duration::from_secs(60),
-            local_for: Duration::from_millis(50),
             timing: Timing::default(),
             limits: Limits::default(),
             versions: VERSIONS,

@@ -16,6 +16,18 @@ fn file(inode: u64) -> FileKey {
     }
 }
 
+/// A busy machine must not let opens last until they are flushed.
+struct NeverOld;
+
+impl raftstore::Watcher for NeverOld {
+    fn at(&self, _: u64, point: raftstore::Point) -> raftstore::Reaction {
+        match point {
+            raftstore::Point::FlushForAge => raftstore::Reaction::Lose,
+            _ => raftstore::Reaction::Go,
+        }
+    }
+}
+
 async fn fenced() -> (Cluster, [At; 2]) {
     let fence = persistence::Fence::Command {
         program: "/bin/false".into(),
@@ -24,11 +36,10 @@ async fn fenced() -> (Cluster, [At; 2]) {
     };
     let options = ClusterOptions {
         fence,
-        // A busy machine must not let opens last until they are flushed.
-        local_for: Some(std::time::Duration::from_hours(1)),
         ..ClusterOptions::default()
     };
     let cluster = Cluster::new(3, options).await;
+    cluster.faults.set_watcher(std::sync::Arc::new(NeverOld));
     let plain = Command::ShareAdd {
         name: "plain".into(),
         settings: ShareSettings {

@@ -25,7 +25,10 @@ use crate::replica::log_entry::Entry;
 
 /// Pause between two looks at what is to be done, as long as there is something.
 const LOOK_PAUSE: Duration = Duration::from_millis(25);
-/// A lock that has lasted so long goes into the records, where operators look for it.
+/// An open that has lasted so long goes into the records: then it outlives this node if that was
+/// promised, and operators see it everywhere.
+const LOCAL_MS: u64 = 50;
+/// The same for locks, which operators look for when a client holds them for long.
 const LOCKED_MS: u64 = 1000;
 /// A delegation that was given up for another node, and that no node has taken, is given back.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
@@ -107,10 +110,9 @@ pub(super) fn may_hold_all(node: &LocalNode, state: &State) -> bool {
 async fn tend(proposer: &Arc<Proposer>) -> bool {
     let node = &proposer.node;
     let now = node.replica.log_time();
-    let age = u64::try_from(node.config.local_for.as_millis()).unwrap_or(u64::MAX);
     let lasting = |state: &State| {
         let files = state.local_files().into_iter();
-        let lasting = files.filter(|(_, since)| since.plus(age) <= now);
+        let lasting = files.filter(|(_, since)| since.plus(LOCAL_MS) <= now);
         lasting.map(|(file, _)| file).collect()
     };
     if let Err(error) = proposer

@@ -32,8 +32,6 @@ pub struct ClusterOptions {
     pub fence: Fence,
     pub limits: Limits,
     pub refusal_proves_exit: bool,
-    /// None: the default.
-    pub local_for: Option<Duration>,
 }
 
 impl Default for ClusterOptions {
@@ -44,7 +42,6 @@ impl Default for ClusterOptions {
             fence: Fence::None,
             limits: Limits::default(),
             refusal_proves_exit: true,
-            local_for: None,
         }
     }
 }
@@ -173,7 +170,6 @@ impl Cluster {
         config.margin = self.options.lease / 10;
         config.fence = self.options.fence.clone();
         config.limits = self.options.limits;
-        config.local_for = self.options.local_for.unwrap_or(config.local_for);
         config.environment.refusal_proves_exit = self.options.refusal_proves_exit;
         // A machine that is busy with other things is slow, and that is not what the tests are
         // about.
