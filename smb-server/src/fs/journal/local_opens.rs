@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeSet,
+    io,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -38,7 +39,9 @@ pub(crate) fn guard(server: &Arc<Server>) {
 
 /// Runs until no journal is left.
 async fn run(server: &Arc<Server>) {
-    let (mut opens, mut begun, mut adding) = (None, BTreeSet::new(), JoinSet::new());
+    let (mut opens, mut begun) = (None, BTreeSet::new());
+    let mut adding = JoinSet::<Result<(), ((ShareId, String), io::Error)>>::new();
+    let mut reported = BTreeSet::new();
     loop {
         let directory = |it: &JournalRecord| {
             let parent = RelPath::parse_recorded(&it.path).ok()?.parent()?;
@@ -51,8 +54,12 @@ async fn run(server: &Arc<Server>) {
             return;
         };
         while let Some(added) = adding.try_join_next() {
-            if let Ok(Err(key)) = added {
+            if let Ok(Err((key, error))) = added {
                 begun.remove(&key);
+                if reported.insert(key.clone()) {
+                    tracing::warn!(%error, directory = %key.1, "local programs can read stale \
+                        data of a file with a failover journal: the node keeps trying to refuse them");
+                }
             }
         }
         for (share, path) in all.into_iter().filter(|it| is_on_ceph(server, it.0)) {
@@ -61,7 +68,9 @@ async fn run(server: &Arc<Server>) {
             if let Some(opens) = opens.clone().filter(|_| begun.insert(key.clone())) {
                 let server = Arc::clone(server);
                 // Each directory may hang by itself.
-                adding.spawn_blocking(move || add(&server, &opens, share, &path).ok_or(key));
+                adding.spawn_blocking(move || {
+                    add(&server, &opens, share, &path).map_err(|error| (key, error))
+                });
             }
         }
         _ = timeout(PAUSE, server.journals.begun.notified()).await;
@@ -85,8 +94,10 @@ fn start(server: &Arc<Server>) -> Option<Arc<OpenGuard>> {
     started.ok().map(Arc::new)
 }
 
-fn add(server: &Server, opens: &OpenGuard, share: ShareId, path: &RelPath) -> Option<()> {
-    let share = server.share_in_use(share)?;
-    let opened = (share.names()?.backend).open(path, &OpenHow::existing(Want::READ));
-    opens.add(&*opened.ok()?.file).ok()
+fn add(server: &Server, opens: &OpenGuard, share: ShareId, path: &RelPath) -> io::Result<()> {
+    let share = server.share_in_use(share);
+    let names = share.as_ref().and_then(|share| share.names());
+    let names = names.ok_or_else(|| io::Error::other("the share is not in use"))?;
+    let opened = names.backend.open(path, &OpenHow::existing(Want::READ));
+    opens.add(&*opened.map_err(io::Error::other)?.file)
 }
