@@ -1,6 +1,6 @@
 #!/bin/bash
 # `semver.sh COMMIT`: compares the libraries' interfaces with those of a released version, and fails if today's break code that was
-# written against it. Installs cargo-semver-checks beside the builds where it is missing.
+# written against it, unless the changelog gives the upgrade step. Installs cargo-semver-checks beside the builds where it is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # The libraries that the README offers.
@@ -44,6 +44,17 @@ git archive "$commit" | tar -x --touch -C "$work/source"
 # Another profile keeps its crates apart from today's, even if they have the same version.
 (cd "$work/source" && CARGO_PROFILE_DEV_CODEGEN_UNITS=255 describe "$work/released")
 
+# Tells whether the tool has listed broken items, and the newest release's upgrade notes on the library name each of them.
+has_upgrade_steps() { # LIBRARY
+  local notes items item
+  notes=$(awk -v start="- The library \`$1\`" '/^## / && releases++ {exit} /^[-#]/ {is_note = index($0, start) == 1} is_note' docs/CHANGELOG.md)
+  # A line such as "  variant Fence:None in src/config.rs:53". One of another form stays whole, and so is not found.
+  items=$(sed -n '/^Failed in:/,/^$/s/^  //p' "$work/said" | sed -E 's/^[a-z]+ (\w+)[:.]+(\w+) in \S+$/\1::\2/')
+  [ -n "$items" ] || return 1
+  while read -r item; do [[ $notes == *"\`$item\`"* ]] || return 1; done <<<"$items"
+  echo "$1: ok, with upgrade steps for ${items//$'\n'/, }"
+}
+
 broken=0
 for library in "${LIBRARIES[@]}"; do
   # As a minor release: from 0.3 to 0.4, Cargo's own rule would allow any break.
@@ -52,6 +63,7 @@ for library in "${LIBRARIES[@]}"; do
     echo "$library: ok ($(grep -o '[0-9]* checks: .*' "$work/said"))"
     continue
   fi
+  has_upgrade_steps "$library" && continue
   echo "$library: FAILED" && cat "$work/said"
   broken=1
 done
