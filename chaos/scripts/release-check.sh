@@ -7,29 +7,30 @@ cd "$(dirname "$0")/../.."
 
 usage() {
   cat <<'END'
-make release-check [ARGS="[--long] [--table] [--json] [TEXT...]"]
+make release-check [ARGS="[--long] [--jobs=N] [--table] [--json] [TEXT...]"]
 
 Builds the package of the current commit, runs the checks that are too long for CI on its program, and prints one table.
 Another run continues with the checks that have not passed. Needs root.
 
-  TEXT     run only the checks with one of these texts in their name
-  --long   add the long series and the less common set-ups, which take most of a day
-  --table  run nothing
-  --json   print the table as JSON lines
+  TEXT      run only the checks with one of these texts in their name
+  --long    add the long series and the less common set-ups, which take most of a day
+  --jobs=N  run N labs at once; default: 4. Emulated guests follow, one lab at a time
+  --table   run nothing
+  --json    print the table as JSON lines
 
 Exit code 0: all checks have passed. 1: a check has failed. 75: none has failed, and some have not run.
 END
 }
 fail() { echo "release-check: $2" >&2 && exit "$1"; }
 
-# Calls `check NAME COMMAND...` for each check that every release needs, the short ones first.
+# Calls `check NAME COMMAND...` for each check that every release needs.
 each_check() {
   local commit name
   check rpm chaos/scripts/rpm.sh "$deb"
   check shellcheck lint_scripts
-  check licences chaos/scripts/deny.sh
+  check licences nice chaos/scripts/deny.sh
   check advisories chaos/scripts/deny.sh advisories
-  check "library interfaces" chaos/scripts/semver.sh "${releases[-1]}"
+  check "library interfaces" nice chaos/scripts/semver.sh "${releases[-1]}"
   check "conformance --nodes 3" "$chaos" conformance --nodes 3
   for commit in "${releases[@]}"; do check "upgrade from $commit" upgrade_from "$commit"; done
   check systemd under_systemd
@@ -38,7 +39,7 @@ each_check() {
   check "quic samba" chaos/scripts/transports/quic.sh "$state/bin" samba
   check "storage at a crash" "$chaos" storage --depth 32 --leave kill,power-loss
   check "real seeds 1 to 100" "$chaos" workload --kill --seeds 100
-  for name in store journal; do check "$name seeds 1 to 200" "$chaos" simulate --program "$name" --seeds 200; done
+  for name in store journal; do check "$name seeds 1 to 200" nice "$chaos" simulate --program "$name" --seeds 200; done
   check "simulated seeds 1 to 1000" "${workload[@]}" --seeds 1000
   each_run "$deb"
   HOLDFAST_LINUX_KERNEL=sid check "newest kernel on nfs" machines "$chaos" --on nfs --fault two-nodes
@@ -56,7 +57,7 @@ each_long_check() {
   check "storage without a fence" "$chaos" storage --no-fence --on fuse,fuse-direct,xfs,ext4 --answer late
   check "storage with one writer" "$chaos" storage --alone --answer lost-cache --leave power-loss
   check "real seeds 101 to 400" "$chaos" workload --kill --from 101 --seeds 300
-  for name in store journal; do check "$name seeds 201 to 2000" "$chaos" simulate --program "$name" --from 201 --seeds 1800; done
+  for name in store journal; do check "$name seeds 201 to 2000" nice "$chaos" simulate --program "$name" --from 201 --seeds 1800; done
   for from in $(seq 1001 1000 10000); do
     check "simulated seeds $from to $((from + 999))" "${workload[@]}" --from "$from" --seeds 1000
   done
@@ -66,7 +67,7 @@ run() { check "machines ${*/"$deb"/DEB}" machines "$chaos" "$@"; }
 
 upgrade_from() {
   local program
-  program=$(chaos/scripts/released.sh "$1")
+  program=$(nice chaos/scripts/released.sh "$1")
   "$chaos" upgrade --from "$program"
 }
 
@@ -90,25 +91,58 @@ is_selected() {
   return 1
 }
 
-# Runs a check if it is due, and adds its row to the table.
+# Prints the queue of a check. Labs mostly wait, so several share the processors. An emulated guest misses its time limits beside
+# them. Compilers and simulations have no time limits.
+queue_of() {
+  case $1 in
+    linux* | *"on lun"* | *"on drbd"* | *ceph-kernel* | *"on nfs"* | *"fault guest"* | rdma) echo guests ;;
+    shellcheck | licences | advisories | "library interfaces" | upgrade* | store\ seeds* | journal\ seeds* | simulated*) echo computing ;;
+    *) echo labs ;;
+  esac
+}
+
+# Starts a function in the background, where Ctrl-C still ends it.
+start() { (trap - INT && "$@") & }
+wait_for_at_most() { while (($(jobs -rp | wc -l) > $1)); do wait -n || true; done; }
+
+run_check() { # FILE NAME COMMAND...
+  local file=$1 name=$2 began=$SECONDS result=passed code
+  echo "started  $name" >&2
+  # In a condition, the check itself would ignore `set -e`.
+  set +e
+  (set -e && "${@:3}") </dev/null >>"$file.log" 2>&1
+  code=$?
+  set -e
+  ((code == 0)) || { result=FAILED && echo "exit code $code" >>"$file.failures"; }
+  echo "$result $((SECONDS - began))" >"$file.result"
+  echo "$result   $name, in $((SECONDS - began)) s$( ((code == 0)) || echo ": see $file.log")" >&2
+}
+
+# With a `queue`, runs a check if it belongs there and is due. Without one, adds its row to the table.
 check() {
-  local name=$1 file result=not-run seconds=0 began=$SECONDS code
+  local name=$1 file result=not-run seconds=0
   file=$state/$(printf %s "$name" | tr -cs 'A-Za-z0-9' -)
   [ ! -f "$file.result" ] || read -r result seconds <"$file.result"
-  if [ -z "$table_only" ] && [ "$result" != passed ] && is_selected "$name"; then
-    echo "== $name" >&2
-    # In a condition, the check itself would ignore `set -e`.
-    set +e
-    (set -e && "${@:2}") </dev/null 2>&1 | tee -a "$file.log" >&2
-    code=${PIPESTATUS[0]}
-    set -e
-    result=passed seconds=$((SECONDS - began))
-    ((code == 0)) || { result=FAILED && echo "exit code $code" >>"$file.failures"; }
-    echo "$result $seconds" >"$file.result"
+  if [ -z "$queue" ]; then
+    touch "$file.failures"
+    rows+=$(jq -cn --arg check "$name" --arg result "$result" --argjson seconds "$seconds" \
+      --argjson failures "$(wc -l <"$file.failures")" --arg log "$file.log" '$ARGS.named')
+  elif [ "$result" != passed ] && [ "$(queue_of "$name")" = "$queue" ] && is_selected "$name"; then
+    case $queue in
+      labs) wait_for_at_most $((labs - 1)) && start run_check "$file" "$@" ;;
+      guests) wait_for_at_most $((labs > 1)) && run_check "$file" "$@" ;;
+      computing) run_check "$file" "$@" ;;
+    esac
   fi
-  touch "$file.failures"
-  rows+=$(jq -cn --arg check "$name" --arg result "$result" --argjson seconds "$seconds" \
-    --argjson failures "$(wc -l <"$file.failures")" --arg log "$file.log" '$ARGS.named')
+}
+
+visit_checks() {
+  local queue
+  for queue; do
+    each_check
+    [ -z "$long" ] || each_long_check
+  done
+  wait
 }
 
 # Later builds do not change what the checks run.
@@ -124,12 +158,13 @@ prepare() {
   mv "$deb.part" "$deb"
 }
 
-table_only='' long='' json='' rows='' texts=()
+labs=4 table_only='' long='' json='' rows='' texts=()
 for argument; do
   case $argument in
     --help | -h) usage && exit ;;
     --table) table_only=yes ;;
     --long) long=yes ;;
+    --jobs=[1-9] | --jobs=[1-9][0-9]) labs=${argument#*=} ;;
     --json) json=yes ;;
     -*) usage >&2 && exit 64 ;;
     *) texts+=("$argument") ;;
@@ -140,13 +175,17 @@ read -ra releases <<<"${RELEASES:?run make release-check}"
 state=$CARGO_TARGET_DIR/release-check/$(git log -1 --abbrev=12 --format=%h -- . ':!README.md' ':!docs/figures.md')
 version=$(cargo pkgid -p holdfast)
 deb=$state/holdfast_${version##*@}-1_$(dpkg --print-architecture).deb chaos=$state/bin/chaos holdfast=$state/bin/holdfast
-workload=("$chaos" simulate --program workload --nodes "3,3,3,3,3,3,5")
+workload=(nice "$chaos" simulate --program workload --nodes "3,3,3,3,3,3,5")
 mkdir -p "$state"
 trap 'exit 130' INT
 # Several runs with different filters can share the work. Only one builds the package.
-[ -n "$table_only" ] || (flock 9 && prepare) 9>"$state/lock"
-each_check
-[ -z "$long" ] || each_long_check
+if [ -z "$table_only" ]; then
+  (flock 9 && prepare) 9>"$state/lock"
+  start visit_checks computing
+  start visit_checks labs guests
+  wait
+fi
+visit_checks ''
 
 if [ -n "$json" ]; then
   jq -c . <<<"$rows"

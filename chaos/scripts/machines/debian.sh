@@ -6,6 +6,7 @@ set -euo pipefail
 [ "$ID" = debian ] || { echo "debian: installed machines need a Debian host, whose package they install" >&2; exit 69; }
 root=$CARGO_TARGET_DIR/debian-$VERSION_CODENAME
 packages='ceph-common ceph-fuse libgssapi-krb5-2 adcli udev kmod procps expect xfsprogs drbd-utils open-iscsi'
+exec 9>"$root.lock" && flock 9
 if ! grep -qsxF "$packages" "$root/.complete"; then
   echo "debian: installing $VERSION_CODENAME in $root, once" >&2
   mirror=$(apt-get indextargets --format '$(REPO_URI)' "Codename: $VERSION_CODENAME" 'Origin: Debian' | sed -n 1p)

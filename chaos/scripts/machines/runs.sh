@@ -38,6 +38,8 @@ each_run() {
   local check
   run --on ceph-fuse
   run --sid
+  run --package "$1"
+  run --package "$1" --fault life --disks 1
   for check in hard_links replacements sizes remount late_recovery blocked_neighbours interrupted_restripe shadow_copy fence_key \
     managed acls tenants killed_mount other_storage moved_monitor removal read_only_mds tuning journal_readiness \
     subvolume entry_removal snapshot_order; do
@@ -57,8 +59,6 @@ each_run() {
   run --on loop --disks 100
   run --on lun --package "$1"
   run --on drbd --package "$1"
-  run --package "$1"
-  run --package "$1" --fault life --disks 1
 }
 
 # Calls `run` for the long series and the less common set-ups: PACKAGE

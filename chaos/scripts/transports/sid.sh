@@ -16,6 +16,10 @@ with_sid_as_root() {
 
 # Installs those of these packages that are missing.
 sid_install() {
+  mkdir -p "$SID" && { flock 9 && sid_install_alone "$@"; } 9>"$SID.lock"
+}
+
+sid_install_alone() {
   local mirror
   if [ ! -x "$SID/usr/bin/apt-get" ] || [ -d "$SID/debootstrap" ]; then
     mirror=$(apt-get indextargets --format '$(REPO_URI)' | grep -m1 '/debian/*$') || mirror=
