@@ -8,7 +8,7 @@ use persistence_model::{OpenId, State};
 use smb_proto::{
     Command,
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
-    info::FileEndOfFileInformation,
+    info::{FileClass, FileEndOfFileInformation, FileRenameInformation},
     message::{
         create::CreateRequest,
         lock::{LockElement, LockFlags, LockRequest},
@@ -16,7 +16,7 @@ use smb_proto::{
     },
 };
 use smb_server::StoreExt as _;
-use smb_types::{CreateDisposition, FileId, Guid, LeaseState, NtStatus};
+use smb_types::{AccessMask, CreateDisposition, FileId, Guid, LeaseState, NtStatus};
 
 use crate::rig::{
     Rig,
@@ -186,4 +186,38 @@ async fn a_handle_is_not_reclaimed_after_a_local_change_behind_its_lock_or_cache
         let expected = (writer == Writer::Program).then_some(NtStatus::FILE_INVALID);
         assert_eq!(reclaimed.err(), expected, "{has_lock} {writer:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rename_of_the_unnamed_stream_is_not_taken_for_a_local_change() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    let mut client = Machine::new(&rig, 1, "data").await;
+    let mut request = plain("db");
+    request.desired_access |= AccessMask::DELETE;
+    let file_id = client.open(&persistent(request.clone())).await;
+    let open = OpenId(file_id.persistent);
+    client.write(file_id, 0, b"own").await.unwrap();
+    lock(&mut client, file_id).await;
+    until(&rig, |state| state.last_change(open).is_some()).await;
+
+    let rename = FileRenameInformation {
+        flags: Default::default(),
+        file_name: ":old".to_owned(),
+    };
+    let rename = body(|out| rename.encode_ex(out));
+    let rename = SetInfoRequest::file(FileClass::RenameEx.to_wire(), file_id, rename);
+    client.set(&rename).await.unwrap();
+    client.client.hang_up();
+    until(&rig, |state| state.open(open).unwrap().is_detached()).await;
+
+    let context = DurableReconnectV2 {
+        file_id,
+        create_guid: GUID,
+        flags: dh2q::FLAG_PERSISTENT,
+    };
+    request.name = "db:old".to_owned();
+    (request.contexts).push(CreateContextRequest::DurableReconnectV2(context));
+    let mut client = Machine::new(&rig, 1, "data").await;
+    assert_eq!(client.create(&request).await.err(), None);
 }

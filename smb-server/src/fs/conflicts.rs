@@ -113,16 +113,26 @@ async fn announce_change(caller: &dyn Caller, open: &Open, of: ChangeOf) -> Resu
     Ok(())
 }
 
-/// Keeps a new write time from being taken for the work of a local program at a reclaim.
+/// Keeps a new write time from being taken for the work of a local program at a reclaim. No time is
+/// recorded until the result is dropped; propose nothing before.
 ///
 /// # Errors
 /// The records do not answer.
-pub(super) async fn before_times(caller: &dyn Caller, open: &Open) -> Result<(), Refusal> {
-    let store = &caller.server().store;
-    match store.with_state(|state| state.before_change(open.open_id, ChangeOf::Times)) {
-        BeforeChange::Nothing => Ok(()),
-        _ => Box::pin(announce_change(caller, open, ChangeOf::Times)).await,
+pub(super) async fn before_times(caller: &dyn Caller, open: &Open) -> Result<IoGuard, Refusal> {
+    let server = caller.server();
+    let before = |state: &State| state.before_change(open.open_id, ChangeOf::Times);
+    for _ in 0..BREAK_ROUNDS_MAX {
+        let access = local_programs::begin_change(server, open.file, open.open_id);
+        if server.store.with_state(before) == BeforeChange::Nothing {
+            return Ok(access);
+        }
+        drop(access);
+        Box::pin(announce_change(caller, open, ChangeOf::Times)).await?;
     }
+    Err(Refusal::new(
+        NtStatus::FILE_NOT_AVAILABLE,
+        "the file's time is recorded faster than it can be withdrawn",
+    ))
 }
 
 /// None: a local program has changed the file. Another task may have reported that since the

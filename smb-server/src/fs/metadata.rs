@@ -51,7 +51,7 @@ pub(crate) async fn set_basic(
 ) -> Result<(), Refusal> {
     let mut change = Change::begin(caller, open, FileOp::SetBasic)?;
     let cleared = super::conflicts::before_times(caller, open).await;
-    let result = cleared.and_then(|()| change_basic(caller, &mut change, info));
+    let result = cleared.and_then(|_access| change_basic(caller, &mut change, info));
     change.finish(caller, result).await
 }
 

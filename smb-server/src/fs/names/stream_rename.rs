@@ -21,6 +21,7 @@ use crate::{
     fs::{
         Caller, apple_double,
         change::{Change, Name},
+        conflicts,
         create::reopen_as,
         data_change::mark_for_backup,
         deletion::{self, backend_key},
@@ -224,6 +225,7 @@ impl Rename {
         // After a failover, the removal of a stream that had the new name would be repeated.
         deletion::wait_for_streams(caller.server(), [open.file.unnamed()]).await?;
         let is_taken = self.key != open.file && is_open(caller, open, self.key).await?;
+        let _access = conflicts::before_times(caller, open).await?;
         let is_alone = |state: &State| {
             state
                 .file(&open.file)
@@ -249,7 +251,6 @@ impl Rename {
             ));
         }
         let deletes = self.replaced(asker)?.is_some() && self.to.is_some();
-        let _io = crate::local_programs::begin_change(caller.server(), open.file, open.open_id);
         location::check_path(open, self.path(), open.file)?;
         change.gives_name(caller, (self.path(), self.to.as_deref()), deletes)?;
         let file = change.apply(caller, |file| {
