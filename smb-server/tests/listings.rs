@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use persistence_model::{OpenId, Share};
 use smb_backend::{Backend, BackendError, Fault, FaultyBackend, MemoryBackend, Op};
 use smb_proto::{
-    Command,
+    Command, HeaderFlags,
     context::{CreateContextRequest, DurableRequestV2, dh2q},
     info::{DirectoryClass, DirectoryEntry, FileClass, FileRenameInformation},
     message::{
@@ -73,6 +73,56 @@ async fn a_response_that_the_node_holds_back_does_not_count_as_delivered() {
     machine.listen().await;
     assert!(timeout(second, machine.listen()).await.is_err());
     assert!(counts_as_delivered());
+}
+
+/// The name in the response to a request for one entry, which has this ChannelSequence.
+async fn next_name(
+    machine: &mut Machine,
+    request: &QueryDirectoryRequest,
+    (sequence, is_replay): (u16, bool),
+) -> Result<String, NtStatus> {
+    let mut header = machine.client.header(Command::QueryDirectory);
+    header.set_channel_sequence(sequence);
+    header.flags.set(HeaderFlags::REPLAY_OPERATION, is_replay);
+    let id = header.message_id;
+    let message = machine.client.encode(header, |out| request.encode(out));
+    machine.client.send_raw(&message).await;
+    let (header, message) = machine.answer(id).await.1;
+    if header.status() != NtStatus::SUCCESS {
+        return Err(header.status());
+    }
+    let output = QueryInfoResponse::decode(&message).unwrap().output;
+    let mut entries = DirectoryEntry::decode_list(DirectoryClass::Names, &output).unwrap();
+    Ok(entries.remove(0).file_name)
+}
+
+#[tokio::test]
+async fn a_request_that_its_replay_has_overtaken_takes_no_name_from_the_listing() {
+    let rig = Rig::new();
+    let mut machine = Machine::new(&rig, 1, "data").await;
+    for name in ["a", "b"] {
+        machine.open(&plain(name)).await;
+    }
+    let request = QueryDirectoryRequest {
+        information_class: DirectoryClass::Names.to_wire(),
+        flags: QueryDirectoryFlags::RETURN_SINGLE_ENTRY,
+        file_id: machine.open(&existing("")).await,
+        pattern: "*".to_owned(),
+        output_buffer_length: 1024,
+        ..QueryDirectoryRequest::default()
+    };
+    for (sent_as, expected) in [
+        ((0, false), Ok(".")),
+        ((0, false), Ok("..")),
+        ((1, true), Ok("..")),
+        // The original, whose channel the client has given up.
+        ((0, false), Err(NtStatus::FILE_NOT_AVAILABLE)),
+        ((1, false), Ok("a")),
+        ((1, false), Ok("b")),
+    ] {
+        let name = next_name(&mut machine, &request, sent_as).await;
+        assert_eq!(name, expected.map(str::to_owned), "{sent_as:?}");
+    }
 }
 
 #[tokio::test]

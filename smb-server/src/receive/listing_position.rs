@@ -6,11 +6,13 @@
 use std::{sync::Arc, time::Duration};
 
 use persistence_model::{Listing, ListingPosition};
+use smb_types::NtStatus;
 use tokio::sync::oneshot;
 
 use super::RequestContext;
 use crate::{
     error::Refusal,
+    fs::Caller,
     handle_records,
     send::Response,
     state::{ConnectionId, Enumeration, Open, enumeration::Source},
@@ -19,6 +21,18 @@ use crate::{
 /// Most clients ask for the next response sooner, and cost no second command.
 const DELIVERY_PAUSE: Duration = Duration::from_millis(100);
 const DELIVERY_CHECKS_MAX: usize = 50;
+
+/// Refuses a request that its replay has overtaken. Hold the lock of the enumeration.
+pub(super) fn check_turn(ctx: &RequestContext, open: &Open) -> Result<(), Refusal> {
+    let sequence = Caller::channel_sequence(ctx);
+    match open.channel_sequence.lock().begin_listing(sequence) {
+        true => Ok(()),
+        false => Err(Refusal::new(
+            NtStatus::FILE_NOT_AVAILABLE,
+            "channel sequence: a newer request has continued the listing",
+        )),
+    }
+}
 
 /// The pattern and the position at which a request continues. None: the listing in memory is there.
 pub(super) fn to_resume(

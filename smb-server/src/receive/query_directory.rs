@@ -149,6 +149,7 @@ impl Listing<'_> {
             .flags
             .intersects(QueryDirectoryFlags::RESTART_SCANS | QueryDirectoryFlags::REOPEN);
         let mut slot = self.open.enumeration.lock();
+        listing_position::check_turn(ctx, self.open)?;
         let resumed = listing_position::to_resume(self.open, slot.is_some(), is_replay);
         // MS-SMB2 3.3.5.18
         // The pattern of the first call stays until the client starts anew.

@@ -11,6 +11,8 @@ pub struct ChannelSequence {
     generation: u64,
     outstanding: u64,
     pre_outstanding: u64,
+    /// The sequence of the last request that has moved the open's listing.
+    listed: Option<u16>,
 }
 
 /// What a request was counted as; give it back to [`ChannelSequence::finish`] when the request has
@@ -38,7 +40,19 @@ impl ChannelSequence {
             generation: 0,
             outstanding: 0,
             pre_outstanding: 0,
+            listed: None,
         }
+    }
+
+    /// Tells whether a request may move the open's listing, and notes that it does.
+    // deviation: MS-SMB2 3.3.5.2.10 answers an older QUERY_DIRECTORY. After its replay, that would
+    // send the next names to a channel that the client no longer reads.
+    pub(crate) fn begin_listing(&mut self, sequence: u16) -> bool {
+        let is_older = (self.listed).is_some_and(|last| sequence.wrapping_sub(last) > 0x7FFF);
+        if !is_older {
+            self.listed = Some(sequence);
+        }
+        !is_older
     }
 
     /// Counts a request in.
