@@ -14,7 +14,7 @@ Another run continues with the checks that have not passed. Needs root.
 
   TEXT      run only the checks with one of these texts in their name
   --long    add the long series and the less common set-ups, which take most of a day
-  --jobs=N  run N labs at once; default: 4. Emulated guests follow, one lab at a time
+  --jobs=N  run N labs at once; default: 4. The heavy ones, such as emulated guests, follow one at a time
   --table   run nothing
   --json    print the table as JSON lines
 
@@ -92,10 +92,10 @@ is_selected() {
 }
 
 # Prints the queue of a check. Labs mostly wait, so several share the processors. An emulated guest misses its time limits beside
-# them. Compilers and simulations have no time limits.
+# them, and so does a Ceph that recovers 100 large files. Compilers and simulations have no time limits.
 queue_of() {
   case $1 in
-    linux* | *"on lun"* | *"on drbd"* | *ceph-kernel* | *"on nfs"* | *"fault guest"* | rdma) echo guests ;;
+    linux* | *"on lun"* | *"on drbd"* | *ceph-kernel* | *"on nfs"* | *"fault guest"* | rdma | *"--disks 100 --disk-gib"*) echo heavy ;;
     shellcheck | licences | advisories | "library interfaces" | upgrade* | store\ seeds* | journal\ seeds* | simulated*) echo computing ;;
     *) echo labs ;;
   esac
@@ -130,7 +130,7 @@ check() {
   elif [ "$result" != passed ] && [ "$(queue_of "$name")" = "$queue" ] && is_selected "$name"; then
     case $queue in
       labs) wait_for_at_most $((labs - 1)) && start run_check "$file" "$@" ;;
-      guests) wait_for_at_most $((labs > 1)) && run_check "$file" "$@" ;;
+      heavy) wait_for_at_most $((labs > 1)) && run_check "$file" "$@" ;;
       computing) run_check "$file" "$@" ;;
     esac
   fi
@@ -182,7 +182,7 @@ trap 'exit 130' INT
 if [ -z "$table_only" ]; then
   (flock 9 && prepare) 9>"$state/lock"
   start visit_checks computing
-  start visit_checks labs guests
+  start visit_checks labs heavy
   wait
 fi
 visit_checks ''
