@@ -198,7 +198,7 @@ check_address() {
   local public=10.96.1.100 holder lines
   at 1 ip add "$public/24" >/dev/null
   guest "$MOUNT_CA //$public/vms /run/old"
-  guest "perl $here/write.pl /run/old/lines /run/stop >/run/written 2>&1 & writer=\$!"
+  guest "perl $here/write.pl /run/old/lines /run/stop >/run/written 2>/dev/kmsg & writer=\$!"
   has_grown() { (($(wc -l <"$work/vms/lines") > lines + 20)); }
   for _ in 1 2 3; do
     holder=$(at 1 ip list --json | jq '.[0].node')
@@ -220,8 +220,8 @@ check_demo() {
   pid[demo]=$!
   until_so grep -q Ctrl-C "$said_there"
   file=$(awk '$1 == "share" && $2 == "share" {print $NF}' "$said_there")/lines
-  guest "PASSWD=$(awk '$1 == "user" {print $4}' "$said_there") $(grep 'mount .*//10.96' "$said_there")"
-  guest "rm -f /run/stop; perl $here/write.pl /mnt/lines /run/stop >/run/written 2>&1 & writer=\$!"
+  guest "PASSWD=$(awk '$1 == "user" {print $4}' "$said_there") $(grep 'mount .*//10.96' "$said_there")$OLD_KERNEL_OPTIONS"
+  guest "rm -f /run/stop; perl $here/write.pl /mnt/lines /run/stop >/run/written 2>/dev/kmsg & writer=\$!"
   has_grown() { (($(wc -l <"$file") > lines + 20)); }
   names_victim() {
     victim=$(tail -n 1 "$said_there" | sed -n 's/.*serving.*serving.*serving.*(pid \(.*\))/\1/p') && [[ $victim && $victim != "$killed" ]]
@@ -347,7 +347,9 @@ start_cluster
 guest_start "$HOLDFAST_LINUX_IMAGE" "$work/guest.log"
 guest "mkdir /run/mnt /run/old && uname -r"
 # As the manual says for older kernels.
-((${said%%.*} >= 7)) || MOUNT_CA+=,nostrictsync
+OLD_KERNEL_OPTIONS=
+((${said%%.*} >= 7)) || OLD_KERNEL_OPTIONS=,nostrictsync
+MOUNT_CA+=$OLD_KERNEL_OPTIONS
 echo "Linux $said against three nodes"
 if (($# == 0)); then
   set -- trees junctions versions links watch address demo anonymous quotas qemu
