@@ -458,7 +458,10 @@ async fn other(tree: &Tree, granted: &Granted, kind: usize, again: Try) -> Resul
     let file = granted.file;
     match kind.checked_sub(PLAIN_CLASSES.len()) {
         None => set(tree, file, PLAIN_CLASSES[kind], None, again).await,
-        Some(0) => tree.list(file, DirectoryClass::Names, "*").await.map(drop),
+        Some(0) => tree
+            .list_in_sequence(file, DirectoryClass::Names, "*", again.channel_sequence)
+            .await
+            .map(drop),
         Some(1) => tree.flush(file, again).await,
         Some(2) => referral(tree).await,
         Some(_) => {

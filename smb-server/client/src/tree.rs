@@ -342,6 +342,22 @@ impl Tree {
         class: DirectoryClass,
         pattern: &str,
     ) -> Result<Vec<DirectoryEntry>, ClientError> {
+        self.list_in_sequence(directory, class, pattern, 0).await
+    }
+
+    /// As [`Self::list`], for a session whose ChannelSequence has advanced.
+    // MS-SMB2 3.2.4.1
+    pub async fn list_in_sequence(
+        &self,
+        directory: FileId,
+        class: DirectoryClass,
+        pattern: &str,
+        channel_sequence: u16,
+    ) -> Result<Vec<DirectoryEntry>, ClientError> {
+        let first_try = Try {
+            replay: false,
+            channel_sequence,
+        };
         let mut entries = Vec::new();
         loop {
             let request = QueryDirectoryRequest {
@@ -356,7 +372,7 @@ impl Tree {
                 output_buffer_length: LISTING_BYTES,
                 ..QueryDirectoryRequest::default()
             };
-            let more = self.query_directory(&request, Try::default()).await?;
+            let more = self.query_directory(&request, first_try).await?;
             if more.is_empty() {
                 return Ok(entries);
             }
