@@ -8,7 +8,7 @@ use persistence_model::{OpenId, State};
 use smb_proto::{
     Command,
     context::{CreateContextRequest, DurableReconnectV2, DurableRequestV2, dh2q},
-    info::{FileClass, FileEndOfFileInformation, FileRenameInformation},
+    info::{FileClass, FileEndOfFileInformation, FileRenameInformation, RenameFlags},
     message::{
         create::CreateRequest,
         lock::{LockElement, LockFlags, LockRequest},
@@ -220,4 +220,29 @@ async fn a_rename_of_the_unnamed_stream_is_not_taken_for_a_local_change() {
     (request.contexts).push(CreateContextRequest::DurableReconnectV2(context));
     let mut client = Machine::new(&rig, 1, "data").await;
     assert_eq!(client.create(&request).await.err(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_becomes_the_unnamed_one_is_guarded() {
+    let directory = tempfile::tempdir().unwrap();
+    let rig = on_disk(directory.path());
+    let mut client = Machine::new(&rig, 1, "data").await;
+    let mut request = kept("db:new", 5);
+    request.desired_access |= AccessMask::DELETE;
+    let file_id = client.open(&persistent(request)).await;
+    client.write(file_id, 0, b"own").await.unwrap();
+    lock(&mut client, file_id).await;
+
+    let rename = FileRenameInformation {
+        flags: RenameFlags::REPLACE_IF_EXISTS,
+        file_name: "::$DATA".to_owned(),
+    };
+    let rename = body(|out| rename.encode_ex(out));
+    let rename = SetInfoRequest::file(FileClass::RenameEx.to_wire(), file_id, rename);
+    client.set(&rename).await.unwrap();
+    let open = OpenId(file_id.persistent);
+    until(&rig, |state| state.last_change(open).is_some()).await;
+
+    std::fs::write(directory.path().join("db"), "local").unwrap();
+    assert_eq!(client.next_break().await.new_state, LeaseState::NONE);
 }

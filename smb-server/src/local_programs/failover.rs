@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use persistence_model::{Command, FreshnessCommand, Grant, OpenId, SessionId, State};
+use persistence_model::{Command, FreshnessCommand, OpenId, SessionId, State};
 use smb_backend::Metadata;
 use smb_types::{FileTime, OplockLevel};
 
@@ -28,10 +28,10 @@ const FINAL_TIMES_WAIT: Duration = Duration::from_secs(1);
 /// The most opens in one command.
 const AT_ONCE: usize = 256;
 
-/// Guards the cache and the locks of a new or reclaimed handle.
-pub(crate) fn begin(server: &Arc<Server>, open: &Arc<Open>, grant: &Grant) {
+/// Guards the cache and the locks of a new, reclaimed or renamed handle.
+pub(crate) fn begin(server: &Arc<Server>, open: &Arc<Open>) {
     let is_resilient = open.is_resilient.load(Ordering::Acquire);
-    let caches = grant.lease.is_some() || grant.oplock != OplockLevel::None || is_resilient;
+    let caches = open.lease_key.is_some() || open.oplock_level != OplockLevel::None || is_resilient;
     let has_journal = (open.optional_if_used()).is_some_and(|it| it.journal_user.get().is_some());
     if caches && !has_journal {
         changes::watch(server, open);

@@ -154,7 +154,7 @@ pub(super) async fn attach(
     kernel_handles::record_later(caller.server(), &open);
     crate::fs::fence_locks::hold_later(caller.server(), &open);
     local_programs::guard(caller.server(), &open, grant, below.watch);
-    local_programs::begin(caller.server(), &open, grant);
+    local_programs::begin(caller.server(), &open);
     caller.opened(open.file_id);
     Ok(open)
 }

@@ -25,10 +25,11 @@ use crate::{
         create::reopen_as,
         data_change::mark_for_backup,
         deletion::{self, backend_key},
-        kernel_lease, location,
+        fence_locks, kernel_lease, location,
         target::record_path,
         wait::propose_and_wait_in,
     },
+    local_programs,
     state::Open,
     store::StoreExt as _,
 };
@@ -273,11 +274,12 @@ impl Rename {
 
     /// Points the handle at the stream under its new key.
     fn follow(&self, caller: &dyn Caller, open: &Arc<Open>) -> Result<(), Refusal> {
-        let below = reopen_as(caller.server(), open)?;
-        let renamed = open.renamed(below, self.key, self.to.clone());
-        caller
-            .server()
-            .replace_open(caller.session()?, open, renamed);
+        let server = caller.server();
+        let below = reopen_as(server, open)?;
+        let renamed = Arc::new(open.renamed(below, self.key, self.to.clone()));
+        server.replace_open(caller.session()?, open, &renamed);
+        fence_locks::hold_later(server, &renamed);
+        local_programs::begin(server, &renamed);
         Ok(())
     }
 

@@ -45,12 +45,14 @@ impl Server {
     }
 
     /// Puts an open in the place of another one with the same handle, unless that one has ended.
-    pub(crate) fn replace_open(&self, session: &Session, old: &Arc<Open>, new: Open) {
+    pub(crate) fn replace_open(&self, session: &Session, old: &Arc<Open>, new: &Arc<Open>) {
         let mut opens = self.opens.write();
         let is_old = |entered: &&mut Arc<Open>| Arc::ptr_eq(entered, old);
         if let Some(entered) = opens.get_mut(&old.open_id).filter(is_old) {
-            *entered = Arc::new(new);
+            *entered = Arc::clone(new);
             session.add_open(Arc::clone(entered));
+        } else {
+            new.revoke();
         }
         drop(opens);
         old.revoke();
