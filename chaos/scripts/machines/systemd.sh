@@ -167,6 +167,7 @@ at 2 "holdfast node remove $(id_of 1)"
 at 1 'systemctl disable --now holdfast; mv /var/lib/holdfast /var/lib/holdfast.newer'
 apt_install 1 released.deb
 at 1 "holdfast config check; echo $(at 2 'holdfast token') | holdfast setup --join --token-stdin" >/dev/null
+at 1 'systemctl restart holdfast'
 healthy 1
 runs 1 "$RELEASED"
 reads_at 1

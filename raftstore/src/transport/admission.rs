@@ -108,7 +108,10 @@ impl PeerAdmission {
 
     /// The members that turned this node away, and why.
     pub(crate) fn refusals(&self) -> BTreeMap<u64, String> {
-        self.inner.read().refusals.clone()
+        let mut refusals = self.inner.read().refusals.clone();
+        // A removed node is never called again, so nothing else would end its refusal.
+        refusals.retain(|node, _| !self.is_removed(*node));
+        refusals
     }
 
     /// A member turned this node away. Says whether that is news: it is tried again all the time.
@@ -231,5 +234,15 @@ mod tests {
         assert_eq!(peer_admission.refusals().len(), 1);
         assert_eq!(peer_admission.agreed(2, 1), Ok(()));
         assert!(peer_admission.refusals().is_empty());
+    }
+
+    #[test]
+    fn the_refusal_of_a_removed_node_does_not_count() {
+        let peer_admission = peer_admission(1, 1);
+        peer_admission.turned_away_by(2, "a member");
+        peer_admission.turned_away_by(3, "before its removal");
+        peer_admission.turn_away(BTreeSet::from([3, 4]));
+        peer_admission.turned_away_by(4, "after its removal");
+        assert_eq!(Vec::from_iter(peer_admission.refusals().into_keys()), [2]);
     }
 }
