@@ -98,6 +98,17 @@ move_monitor() {
 }
 moved_addresses() { echo "[v2:$SERVER:3301,v1:$SERVER:6790]"; }
 
+# `systemctl stop` also succeeds if the process stays, as with a call that hangs in Ceph.
+stop_service() { # N
+  local name
+  at "$1" "systemctl stop holdfast && ! systemctl -q is-failed holdfast" && return
+  echo "lab: node $1 did not stop in order"
+  ps -eLo pid,stat,wchan:32,comm | awk '$2 ~ /^D/'
+  ceph status || true
+  for name in mds.a mds.b; do timeout 10 /usr/bin/ceph daemon "$C/run/$name.asok" ops || true; done
+  return 1
+}
+
 # What an operator does over the years, on installed machines.
 life() {
   local n
@@ -114,8 +125,8 @@ life() {
   at 3 "apt-get purge -y -qq holdfast"
   await "unmount" at 3 "! grep $MOUNT /proc/mounts && ! pidof ceph-fuse && ! ls /var/lib/holdfast/ceph/*"
   echo "life: the cluster is restored"
-  at 2 "systemctl stop holdfast" &
-  at 1 "systemctl stop holdfast"
+  stop_service 2 &
+  stop_service 1
   wait $!
   at 1 'holdfast store backup /var/lib/holdfast --to /var/backups/last
     mv /var/lib/holdfast /var/lib/holdfast.old; holdfast restore --from /var/backups/last --keep-handles
